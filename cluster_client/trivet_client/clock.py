@@ -8,15 +8,16 @@ up `time.sleep` and `threading.Thread` at each use, because gevent and eventlet 
 """
 
 import contextlib
-import os
 import threading
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final
 
+from trivet_wire.process import portable
+
 # Returns seconds. freezegun replaces `time.monotonic` in every module, but not this function.
-monotonic: Final[Callable[[], float]] = partial(time.clock_gettime, time.CLOCK_MONOTONIC)
+monotonic: Final[Callable[[], float]] = partial(portable.monotonic_s)
 
 _LONGEST_SLEEP_S: Final = 3600.0
 
@@ -101,4 +102,4 @@ def simulated(read: Callable[[], float | None]) -> Iterator[None]:
         clock.__setstate__(state)
 
 
-os.register_at_fork(after_in_child=_REAL_TIMERS.clear)
+portable.register_at_fork(after_in_child=_REAL_TIMERS.clear)

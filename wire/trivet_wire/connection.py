@@ -4,7 +4,6 @@ hiredis parses the replies. An error from the server is returned as an `ErrorRep
 sentinels need it as a value. A broken connection raises trio.BrokenResourceError or ConnectionClosed.
 """
 
-import select
 import socket
 import ssl
 import warnings
@@ -16,6 +15,7 @@ import trio
 from trivet_wire.addresses import Address
 from trivet_wire.client_tls import for_connection
 from trivet_wire.host.streams import Stream
+from trivet_wire.process.portable import is_readable
 from trivet_wire.replies import encode_command
 from trivet_wire.reply_reader import INCOMPLETE, ConnectionClosed, ErrorReply, Reply, reply_reader
 from trivet_wire.resolving import resolving
@@ -88,9 +88,7 @@ class Connection:
         sock = self._socket()
         if sock is None or sock.fileno() < 0:
             return False
-        poll = select.poll()
-        poll.register(sock.fileno(), select.POLLIN)
-        return not poll.poll(0)
+        return not is_readable(sock.fileno())
 
     def close_now(self) -> None:
         """Close the socket without a checkpoint. No other task may use the connection."""

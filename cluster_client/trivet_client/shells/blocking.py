@@ -25,6 +25,7 @@ from trivet_client.errors import ClusterUnavailable
 from trivet_client.events import Event
 from trivet_client.shells.polling import READABLE, WRITABLE, new_poll
 from trivet_client.shells.shell import Channel, MachineMaker, Shell, T, Ts
+from trivet_wire.process import portable
 
 # A poller that has been replaced notices that after this time at the latest.
 _LONGEST_POLL_S: Final = 1.0
@@ -65,8 +66,10 @@ class BlockingShell(Shell):
                 if isinstance(wait, tuple):
                     wait = self.apply(self._serve, job, wait[0](wait[1]))
                 else:
-                    looks = len(self._watchdogs) < _WATCHDOGS or job in self._watchdogs
-                    wait.acquire(timeout=_LOOK_EVERY_S if looks else _LONGEST_PARKING_S)
+                    if len(self._watchdogs) < _WATCHDOGS or job in self._watchdogs:
+                        wait.acquire(timeout=_LOOK_EVERY_S)
+                    else:
+                        portable.acquire(wait, _LONGEST_PARKING_S)
                     wait = self.apply(self._unpark, job)
         except BaseException:
             self.apply_soon(self._cancel, job)

@@ -7,8 +7,9 @@ from typing import Final
 
 from trivet_client.options import Options
 from trivet_client.topology import NOWHERE
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import Address, is_loopback
 from trivet_wire.client_tls import for_connection
+from trivet_wire.process import portable
 from trivet_wire.resolving import look_up_blocking, note_failure
 
 # Keep-alive probes find a blocked connection that a firewall has forgotten.
@@ -25,7 +26,9 @@ def look_up(address: Address) -> Targets:
     if address == NOWHERE:
         raise ConnectionError("the cluster knows no address of this node")
     if address.port == 0:
-        return [(socket.AF_UNIX, address.host)]
+        if portable.IS_WINDOWS:
+            raise ConnectionError("Python has no Unix sockets on Windows: connect to a host and a port")
+        return [(portable.AF_UNIX, address.host)]
     return list(look_up_blocking(*address))
 
 
@@ -33,7 +36,7 @@ def open_socket(address: Address, targets: Targets, options: Options) -> socket.
     """Return a connected socket that does not block. Raises OSError."""
     sock = _connect(address, targets, min(options.connect_timeout_s, _LONGEST_TIMEOUT_S))
     try:
-        if sock.family != socket.AF_UNIX:
+        if sock.family != portable.AF_UNIX:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             for name, value in _KEEPALIVE.items():
@@ -64,6 +67,8 @@ def _connect(address: Address, targets: Targets, timeout_s: float) -> socket.soc
             sock = socket.socket(family, socket.SOCK_STREAM)
             # An address that drops packets must leave time for the next one.
             sock.settimeout(timeout_s / min(len(targets), 3))
+            if is_loopback(str(target[0])):
+                portable.expect_quick_refusal(sock)
             sock.connect(target)
             sock.settimeout(timeout_s)
             return sock

@@ -12,6 +12,7 @@ from trivet_client.clock import ThreadTimer, is_simulated
 from trivet_client.core.link import TICK_S
 from trivet_client.core.machine import Job
 from trivet_client.shells.shell import AsyncShell, Channel, MachineMaker
+from trivet_client.shells.watcher import SocketWatcher
 
 # An exception from a signal handler can end a callback before its first line. Then a second timer causes the tick.
 _SPARE_TIMER_S: Final = 1.0
@@ -34,6 +35,8 @@ def call_later(loop: asyncio.AbstractEventLoop, delay_s: float, function: Callab
 class AsyncioShell(AsyncShell):
     def __init__(self, make_machine: MachineMaker) -> None:
         self._loop = asyncio.get_running_loop()
+        can_watch = type(self._loop).add_reader is not asyncio.AbstractEventLoop.add_reader
+        self._watcher = self._loop if can_watch else SocketWatcher(self._loop)
         self._timers: list[Handle] = []
         self._callers = 0
         super().__init__(make_machine)
@@ -78,18 +81,18 @@ class AsyncioShell(AsyncShell):
         return self._loop.create_task(run()).cancel
 
     def _watch(self, channel: Channel) -> None:
-        self._loop.add_reader(channel.fd, self.apply, self._read, channel)
+        self._watcher.add_reader(channel.fd, self.apply, self._read, channel)
 
     def _watch_writable(self, channel: Channel) -> None:
-        self._loop.add_writer(channel.fd, self.apply, self._writable, channel)
+        self._watcher.add_writer(channel.fd, self.apply, self._writable, channel)
 
     def _writable(self, channel: Channel) -> None:
-        self._loop.remove_writer(channel.fd)
+        self._watcher.remove_writer(channel.fd)
         self._resume_writing(channel)
 
     def _unwatch(self, channel: Channel) -> None:
-        self._loop.remove_reader(channel.fd)
-        self._loop.remove_writer(channel.fd)
+        self._watcher.remove_reader(channel.fd)
+        self._watcher.remove_writer(channel.fd)
 
     def _schedule_flush(self) -> None:
         self._loop.call_soon(self.apply, self._flush)

@@ -1,10 +1,12 @@
-"""poll(), also under gevent and eventlet. They replace the functions of `select`, and eventlet removes poll()."""
+"""poll(), also on Windows and under eventlet, which lack it. gevent and eventlet replace the functions of `select`."""
 
 import select
 import time
 from collections.abc import Callable
 from types import BuiltinFunctionType
 from typing import Final, Protocol
+
+from trivet_wire.process.portable import select_sockets
 
 # These are the values on Linux and macOS.
 READABLE: Final = 1
@@ -33,9 +35,11 @@ class _PollBySelect:
         del self._events[fd]
 
     def poll(self, timeout_ms: float) -> list[tuple[int, int]]:
-        writers = [fd for fd, events in self._events.items() if events & WRITABLE]
+        # Other threads register sockets meanwhile.
+        watched = self._events.copy()
+        writers = [fd for fd, events in watched.items() if events & WRITABLE]
         try:
-            readable, writable, _ = select.select(list(self._events), writers, [], timeout_ms / 1000)
+            readable, writable = select_sockets(list(watched), writers, timeout_ms / 1000)
         except OSError:
             # Another caller has closed one of the sockets meanwhile.
             return []
@@ -57,6 +61,6 @@ def new_probe(fd: int) -> Callable[[int], object]:
     if not isinstance(getattr(select, "poll", None), BuiltinFunctionType):
         # A replacement would let other callers run. A read that finds nothing is cheaper.
         return lambda _timeout_ms: True
-    poll = select.poll()
+    poll = new_poll()
     poll.register(fd, READABLE)
     return poll.poll

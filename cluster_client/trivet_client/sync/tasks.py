@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Any, Generic, TypeVar, TypeVarTuple
 
 from trivet_client.clock import ThreadTimer
+from trivet_wire.process import portable
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -41,7 +42,7 @@ class Event:
         gate.acquire()
         self._gates.append(gate)
         if not self._is_set:
-            gate.acquire(timeout=-1 if timeout_s >= threading.TIMEOUT_MAX else max(0, timeout_s))
+            portable.acquire(gate, timeout_s)
         with suppress(ValueError):
             self._gates.remove(gate)
         return self._is_set

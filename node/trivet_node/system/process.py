@@ -33,7 +33,7 @@ from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import Poller
 from trivet_wire.process import linux, log
 from trivet_wire.process.imports import module_command
-from trivet_wire.process.open_files import raise_open_files_limit
+from trivet_wire.process.portable import raise_open_files_limit
 from trivet_wire.process.supervision import notify_systemd
 from trivet_wire.process.title import show_title
 from trivet_wire.units import MS_PER_S, US_PER_S

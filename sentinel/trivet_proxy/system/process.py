@@ -16,8 +16,8 @@ from trivet_wire.host.tls_sessions import resuming_context
 from trivet_wire.process import log
 from trivet_wire.process.background import detach, ignore_signals, open_standard_streams
 from trivet_wire.process.host import SystemHost
-from trivet_wire.process.open_files import raise_open_files_limit
 from trivet_wire.process.pid_file import pid_file
+from trivet_wire.process.portable import raise_open_files_limit
 from trivet_wire.process.quick import slow_sockets_notice
 from trivet_wire.process.serving import load_tls, log_failed_start, serve_until_signal
 from trivet_wire.process.title import listen_address, show_title

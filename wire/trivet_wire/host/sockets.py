@@ -1,19 +1,19 @@
 """What the sockets of all hosts have in common."""
 
 import contextlib
-import select
 import socket
 import struct
 from typing import Final, Protocol
 
-from trivet_wire.process import linux
+from trivet_wire.process import linux, portable
 
-# epoll and poll have the same numbers for their events.
-READABLE: Final = select.POLLIN
-WRITABLE: Final = select.POLLOUT
-BROKEN: Final = select.POLLHUP | select.POLLERR
+# The numbers of epoll and poll for POLLIN, POLLOUT, POLLERR and POLLHUP.
+READABLE: Final = 1
+WRITABLE: Final = 4
+BROKEN: Final = 8 | 16
+AF_UNIX: Final[int] = portable.AF_UNIX
 # The value of SO_LINGER with which close() waits for no time.
-RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
+RESET_ON_CLOSE: Final = struct.pack(portable.LINGER_FORMAT, 1, 0)
 # Linux refuses longer times.
 _KEEPALIVE_MAX_S: Final = 32767
 

@@ -25,7 +25,7 @@ from trivet_node.persistence.aof_history import (
 )
 from trivet_node.persistence.aof_manifest import INCREMENT, Manifest, ManifestError, decode_manifest
 from trivet_wire.host.disk import TEMPORARY_PREFIX
-from trivet_wire.process.open_files import raise_open_files_limit
+from trivet_wire.process.portable import raise_open_files_limit
 from trivet_wire.units import MS_PER_S
 
 _MANIFESTS: Final = "*.manifest"

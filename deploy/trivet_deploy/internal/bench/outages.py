@@ -29,7 +29,7 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.model.settings import Shape
 from trivet_deploy.testing.cluster import LocalCluster
-from trivet_wire.process.open_files import raise_open_files_limit
+from trivet_wire.process.portable import raise_open_files_limit
 
 HEADINGS: Final = ("servers", "fault", "client", "failed GETs / INCRs", "doubled / lost", "median ms", "p99 ms")
 _DEADLINE_S: Final = 30

@@ -21,7 +21,7 @@ from trivet_deploy.internal.bench.summary import summarize
 from trivet_deploy.internal.bench.tables import speed_table
 from trivet_deploy.network import LOOPBACK, free_port
 from trivet_wire.connection import encode_request
-from trivet_wire.process.open_files import raise_open_files_limit
+from trivet_wire.process.portable import raise_open_files_limit
 
 PROXY: Final = "trivet proxy"
 HAPROXY: Final = "haproxy"

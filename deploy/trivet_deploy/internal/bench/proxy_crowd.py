@@ -25,7 +25,7 @@ from trivet_deploy.servers.launcher.certificates import NoCertificates, make_cer
 from trivet_deploy.servers.launcher.plan import AUTHORITY, CERTIFICATE, CERTIFICATE_FOLDER, KEY
 from trivet_wire.config_text import Line, config_lines
 from trivet_wire.connection import encode_request
-from trivet_wire.process.open_files import raise_open_files_limit
+from trivet_wire.process.portable import raise_open_files_limit
 from trivet_wire.reply_reader import ErrorReply
 
 NAME: Final = "failover"

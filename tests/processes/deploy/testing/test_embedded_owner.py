@@ -21,7 +21,7 @@ from tests.support.processes import call, wait_until
 from trivet_deploy import LocalCluster, embedded
 from trivet_deploy.testing.in_process.embedded import time_of_day
 from trivet_wire.connection import encode_request
-from trivet_wire.process.open_files import raise_open_files_limit
+from trivet_wire.process.portable import raise_open_files_limit
 
 pytestmark = pytest.mark.long
 

@@ -23,7 +23,7 @@ from trivet_deploy.testing.in_process.loopback import LoopbackInterface
 from trivet_deploy.testing.in_process.machines import GroupMachine
 from trivet_deploy.testing.in_process.runner import RUNNING, Runner
 from trivet_wire.host.sockets import ListenError
-from trivet_wire.process.open_files import raise_open_files_limit
+from trivet_wire.process.portable import raise_open_files_limit
 from trivet_wire.units import US_PER_S
 
 T = TypeVar("T")
