@@ -14,7 +14,6 @@ of another.
 import _thread
 import atexit
 import math
-import os
 import socket
 import ssl
 import weakref
@@ -33,6 +32,7 @@ from trivet_client.options import Options
 from trivet_client.shells.connector import Targets, look_up, open_socket
 from trivet_client.shells.credentials import CredentialsCall
 from trivet_client.shells.polling import new_probe
+from trivet_wire.process.portable import register_at_fork
 from trivet_wire.reply_reader import ConnectionClosed
 
 T = TypeVar("T")
@@ -395,4 +395,4 @@ def _abandon_all() -> None:
 
 
 atexit.register(_await_tls_handshakes)
-os.register_at_fork(after_in_child=_abandon_all)
+register_at_fork(after_in_child=_abandon_all)

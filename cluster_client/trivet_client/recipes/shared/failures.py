@@ -6,6 +6,7 @@ from typing import Final
 
 from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionLost, ServerError
 from trivet_client.options import Options
+from trivet_wire.process.portable import register_at_fork
 
 _TEMPORARY_CODES: Final = frozenset({"BUSY", "MISCONF", "NOREPLICAS", "OOM"})
 
@@ -45,7 +46,7 @@ class _Callers:
     def __init__(self) -> None:
         self._idle: list[bytes] = []
         self._numbers = itertools.count(1)
-        os.register_at_fork(after_in_child=self._idle.clear)
+        register_at_fork(after_in_child=self._idle.clear)
 
     def borrow(self) -> tuple[bytes, int]:
         try:
