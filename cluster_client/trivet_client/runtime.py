@@ -2,11 +2,13 @@
 
 import asyncio
 import weakref
+from collections.abc import Awaitable, Callable
+from inspect import isawaitable
 
 import sniffio
 
 from trivet_client.shells.on_asyncio import AsyncioShell, call_later
-from trivet_client.shells.shell import AsyncShell, MachineMaker
+from trivet_client.shells.shell import AsyncShell, MachineMaker, T
 
 RunningShell = AsyncShell
 
@@ -72,6 +74,17 @@ async def sleep(seconds: float) -> None:
             await woken.wait()
         finally:
             timer.cancel()
+
+
+def checked_callback(name: str, function: Callable[[T], object]) -> Callable[[T], Awaitable[None]]:
+    """Wrap a user's function, which may be plain or async. The blocking form refuses an async one by its `name`."""
+
+    async def call(argument: T) -> None:
+        if isawaitable(result := function(argument)) and not asyncio.isfuture(result):
+            # A task that the function has started runs by itself, and may wait for the caller.
+            await result
+
+    return call
 
 
 def is_trio() -> bool:

@@ -11,12 +11,13 @@ from typing import Any, Generic, Self
 from trivet_client.arguments import encode_argument
 from trivet_client.clock import monotonic
 from trivet_client.commands.base import Key, V
+from trivet_client.core.feeds import CHANNEL, PATTERN, SHARD_CHANNEL, Topic
 from trivet_client.core.machine import Until
-from trivet_client.core.subscriber import CHANNEL, PATTERN, SHARD_CHANNEL, Addition, Subscriber, Topic
+from trivet_client.core.subscriber import Addition, Subscriber
 from trivet_client.dispatcher import Dispatcher
 from trivet_client.events import Gap
 from trivet_client.messages import Message
-from trivet_client.runtime import RunningShell
+from trivet_client.runtime import RunningShell, checked_callback
 from trivet_wire.reply_reader import Reply
 
 __all__ = ["Message", "Subscription"]
@@ -42,14 +43,15 @@ class Subscription(Generic[V]):
         self._first_topics = _topics(channels, patterns, shard_channels)
         self._dispatcher = dispatcher
         self._decode = decode
-        self._on_gap = on_gap
+        self._on_gap = None if on_gap is None else checked_callback("on_gap", on_gap)
         self._is_after_gap = False
         self._started: tuple[RunningShell, Subscriber] | None = None
 
     async def __aenter__(self) -> Self:
         """Subscribe, and wait for the confirmations. Raises ClusterUnavailable or ServerError."""
         self.close()
-        shell, subscriber = self._dispatcher.runtime.shell(), Subscriber(self._dispatcher.options.retry_timeout_s)
+        shell = self._dispatcher.runtime.shell()
+        subscriber = Subscriber(self._dispatcher.options.retry_timeout_s, self._first_topics)
         subscriber.machine = shell.machine
         self._started = shell, subscriber
         try:
@@ -103,7 +105,7 @@ class Subscription(Generic[V]):
             if isinstance(entry, list):
                 return self._message(entry)
             if entry is not None:
-                self._pass_gap(entry)
+                await self._pass_gap(entry)
                 continue
             _raise_error(subscriber)
             if subscriber.is_done or (has_waited and monotonic() >= deadline):
@@ -135,11 +137,11 @@ class Subscription(Generic[V]):
             raise RuntimeError("use the subscription inside `async with`")
         return self._started
 
-    def _pass_gap(self, gap: Gap) -> None:
+    async def _pass_gap(self, gap: Gap) -> None:
         self.gaps += 1
         self._is_after_gap = True
         if self._on_gap is not None:
-            self._on_gap(gap)
+            await self._on_gap(gap)
 
     def _message(self, push: list[bytes]) -> Message[V]:
         *pattern, channel, data = map(self._decode, push[1:])

@@ -1,16 +1,19 @@
 """Channels, patterns, shard channels, keyspace events, and gaps."""
 
+import asyncio
 import sys
+from functools import partial
 
 import anyio
+import anyio.lowlevel
 import pytest
 
 from tests.support.client_checks import PATIENCE_S, eventually, first_message, kill_clients_beyond_backlog
 from tests.support.moving_slot import MovingSlot
 from tests.support.scripted_server import UNKNOWN, scripted
-from trivet_client import AuthenticationError, ClusterUnavailable, Gap, Message
+from trivet_client import AuthenticationError, ClusterUnavailable, Gap, Message, sync
 from trivet_client.core import subscriber
-from trivet_client.core.subscriber import Topic
+from trivet_client.core.feeds import Topic
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
@@ -65,6 +68,41 @@ async def test_a_gap_is_reported_in_its_place(shell, server):
         after = await anext(messages)
         assert (after.data, after.after_gap, messages.gaps) == (b"after", True, 1)
         assert gaps == [event for event in events if isinstance(event, Gap)] != []
+
+
+class Reload:
+    has_run = False
+
+    async def __call__(self, gap):
+        await anyio.lowlevel.checkpoint()
+        self.has_run = True
+
+
+async def pass_a_gap(shell, server, on_gap):
+    async with shell.Client(*server.address) as client, client.subscribe("a", on_gap=on_gap) as messages:
+        kill_clients_beyond_backlog(server.port, "TYPE", "pubsub")
+        assert (await first_message(messages, lambda: client.publish("a", 1))).after_gap
+
+
+@pytest.mark.shells("asyncio", "trio")
+async def test_an_async_on_gap_ends_before_the_next_message(shell, server):
+    await pass_a_gap(shell, server, reload := Reload())
+    assert reload.has_run
+
+
+@pytest.mark.shells("asyncio")
+async def test_the_reader_does_not_wait_for_a_task_that_on_gap_has_started(shell, server):
+    with anyio.fail_after(PATIENCE_S):
+        await pass_a_gap(shell, server, lambda _: asyncio.get_running_loop().create_future())
+
+
+@pytest.mark.shells("sync")
+async def test_the_blocking_client_refuses_an_async_on_gap(shell, server):
+    for on_gap in (Reload(), Reload().__call__, partial(Reload.__call__, Reload())):
+        with pytest.raises(TypeError, match="cannot await on_gap"):
+            sync.Client(*server.address).subscribe("a", on_gap=on_gap)
+    with pytest.raises(TypeError, match="cannot await on_gap"):
+        await pass_a_gap(shell, server, lambda _: Reload()(None))
 
 
 async def test_a_gap_comes_before_the_next_message_while_another_topic_is_still_missing(shell):

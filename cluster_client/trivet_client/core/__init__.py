@@ -10,7 +10,7 @@ bookmarks        after a break, asks a primary what a watch or a subscription ha
 near_cache       replies that the server promises to invalidate
 cached_batch     a batch that uses the near cache
 outages          a batch that fails at once while its shard is unavailable
-subscriber       keeps subscriptions on the right nodes
+subscriber       keeps a subscription on the right nodes; `feeds` has the links that all subscriptions share
 raw_link         a connection that a caller drives itself
 scan             which nodes a scan must still visit while slots move
 discovery        when to fetch the topology; `sources` says how

@@ -8,10 +8,10 @@ the same process, or any primary if both use synchronous replication. Otherwise 
 watcher has read, or a message that the subscriber has not got yet, and the new primary would report that all is well.
 
 A link keeps its latest bookmark in `link.Bookmarks`. This module asks for bookmarks, and for missed messages.
-`watch` continues a watch, `subscriber` a subscription, and `batch` a blocked XREAD.
+`watch` continues a watch, `feeds` the subscriptions, and `batch` a blocked XREAD.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final, Generic, TypeVar
 
@@ -24,6 +24,7 @@ from trivet_wire.bookmarks import MESSAGES
 from trivet_wire.reply_reader import ErrorReply, Reply
 
 T = TypeVar("T")
+S = TypeVar("S")
 
 # Without a session, only a refusal tells that a write has not run. A closed connection would leave that in doubt.
 _FOR_COMMANDS: Final = pack_command(("RECEIPTS", "BOOKMARKS", "UNORDERED"))
@@ -95,18 +96,42 @@ def _answered(machine: Machine, link: Link, bookmarks: Bookmarks, exchange: Exch
     offer.hang_ups = 0
 
 
-class Break(Generic[T]):
-    """What a subscription keeps from a broken link, until a primary has sent the messages that it has missed (B2).
+class Break(Generic[T, S]):
+    """What subscribers keep from a broken link, until a primary has sent the messages that they have missed (B2).
 
-    `topics` were confirmed on the broken link. No bookmark has followed the messages in `held`.
+    `confirmed` has the link's topics with their subscribers. No bookmark has followed the messages in `held`.
     """
 
-    def __init__(self, bookmarks: Bookmarks, topics: set[T], held: list[list[bytes]]) -> None:
-        self.topics = topics
+    def __init__(
+        self, bookmarks: Bookmarks, confirmed: Iterable[tuple[T, S]], held: list[list[bytes]], cause: str
+    ) -> None:
+        self.topics_of: dict[S, set[T]] = {}
+        for topic, subscriber in confirmed:
+            self.topics_of.setdefault(subscriber, set()).add(topic)
+        # The question waits only for these. If it waited for newcomers too, a steady flow of them would prevent it.
+        self.unplaced = set(self.topics_of)
+        self.cause = cause
         self.held = held
         self._bookmarks = bookmarks
         self._asked: Link | None = None
         self._questions = 0
+
+    def forget(self, topic: T, subscriber: S) -> None:
+        self.topics_of.get(subscriber, set()).discard(topic)
+        if not self.topics_of.get(subscriber):
+            self.topics_of.pop(subscriber, None)
+
+    def note_placed(self, subscriber: S, is_placed: bool) -> None:
+        self.unplaced.discard(subscriber)
+        if not is_placed and subscriber in self.topics_of:
+            self.unplaced.add(subscriber)
+
+    def receivers(self) -> dict[T, dict[S, None]]:
+        found: dict[T, dict[S, None]] = {}
+        for subscriber, topics in self.topics_of.items():
+            for topic in topics:
+                found.setdefault(topic, {})[subscriber] = None
+        return found
 
     def ask(self, link: Link, bookmarks: Bookmarks, on_answer: Callable[[Reply], None]) -> None:
         """Ask once on a link that has all topics. `on_answer` gets `[bookmark, messages]` or an error, perhaps at once.

@@ -67,6 +67,10 @@ class Login:
         """The time until which links may have waited for credentials. It is infinite while they wait."""
         return math.inf if self._waiting else self._released_at
 
+    def has_new_user(self, link: Link) -> bool:
+        """Return whether a new link would log in as another user than this one has."""
+        return self._latest is not None and self._latest[0] != link.credentials[0]
+
     def supply(self, link: Link) -> None:
         """Call link.log_in() or link.close(), now or later."""
         if self._latest is None:

@@ -8,6 +8,8 @@ sockets and calls recover(). That trusts no callback: it discards all links, and
 """
 
 import copy
+import heapq
+import itertools
 import math
 import random
 from collections.abc import Callable, Iterable
@@ -86,8 +88,12 @@ class Machine:
         self.knows_replicas = source.knows_replicas
         self.is_closed = False
         self.jobs: dict[Job, None] = {}
-        # The jobs that wait in the queues of `shards`. They are not in `jobs` meanwhile.
-        self.parked: dict[Job, None] = {}
+        # The jobs that wait for a shard or a signal, with the time at which they return to `jobs` at the latest.
+        self.parked: dict[Job, float] = {}
+        self._alarms: list[tuple[float, int, Job]] = []
+        self._alarm_numbers = itertools.count()
+        # The jobs with the links of the subscriptions (see `Subscriber.start`).
+        self.feeds: dict[bool, Job] = {}
         self.router = Router(EMPTY, options, rng, source.clustered)
         self.cache = None if options.near_cache is None else ReplyCache(options.near_cache)
         track = None if self.cache is None else self.cache.track
@@ -99,9 +105,12 @@ class Machine:
     def has(self, job: Job | None) -> bool:
         return job in self.jobs or job in self.parked
 
-    def park(self, job: Job) -> None:
-        self.parked[job] = None
+    def park(self, job: Job, until: float = math.inf) -> None:
+        self.parked[job] = until
         self.jobs.pop(job, None)
+        if until < math.inf:
+            heapq.heappush(self._alarms, (until, next(self._alarm_numbers), job))
+            self.host.tick_by(until)
 
     def unpark(self, job: Job) -> None:
         self.jobs[job] = None
@@ -113,6 +122,7 @@ class Machine:
         times.append(self.shards.tick(now))
         if self.nodes.has_slow_node(now, besides=self.shards.troubled):
             self.discovery.request()
+        times.append(self._unpark_due(now))
         times += [job.tick(now) for job in list(self.jobs) if not job.is_done]
         times.append(self.discovery.tick(now))
         self.host.tick_by(max(min(times), now + _SHORTEST_TICK_S))
@@ -154,6 +164,17 @@ class Machine:
             nodes.close()
         if self.cache is not None:
             self.cache.clear()
+
+    def _unpark_due(self, now: float) -> float:
+        """Return the time of the next alarm."""
+        if len(self._alarms) > 2 * len(self.parked):
+            # A reader with a long timeout leaves an alarm behind for each message.
+            self._alarms = sorted(each for each in self._alarms if self.parked.get(each[2]) == each[0])
+        while self._alarms and self._alarms[0][0] <= now:
+            until, _, job = heapq.heappop(self._alarms)
+            if self.parked.get(job) == until:
+                self.unpark(job)
+        return self._alarms[0][0] if self._alarms else math.inf
 
     def _wants_late_replies(self, link: Link) -> bool:
         """Other calls keep their `response_timeout_s`, unless a read such as KEYS would stop the node once more."""
@@ -278,11 +299,14 @@ class Until(Job):
         if self.condition():
             self.finish()
         else:
-            machine.host.tick_by(min(self._deadline, now + TICK_S))
+            machine.park(self, self._deadline)
+            machine.host.tick_by(now + TICK_S)
 
     def tick(self, now: float) -> float:
         if now >= self._deadline:
             self.finish()
+        else:
+            self.machine.park(self, self._deadline)
         return self._deadline
 
     def is_endless(self) -> bool:
@@ -293,5 +317,6 @@ class Until(Job):
             self.finish()
 
     def finish(self) -> None:
+        self.machine.unpark(self)
         self._signal.waiting.pop(self, None)
         super().finish()

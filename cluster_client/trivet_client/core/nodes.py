@@ -2,7 +2,7 @@
 
 shared      one for each purpose; all ordinary calls use it at the same time
 borrowed    for one caller at a time: blocking commands, searches, WATCH, WAIT. Limited, and used again
-dedicated   for one owner until it closes: subscriptions and raw connections
+dedicated   for one owner until it closes: the feed of all subscriptions, and raw connections
 
 A blocked link is rightly silent. To learn whether its server lives, the shared link sends heartbeats meanwhile.
 """

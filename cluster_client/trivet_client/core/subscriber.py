@@ -1,53 +1,34 @@
-"""Keeps the topics of one subscription on the right nodes, and collects their messages.
+"""Keeps the topics of one subscription on the right nodes, and collects their messages. `feeds` has the links.
 
     channels, patterns   on one node, the home: the nodes of a cluster forward messages to each other
     shard channels       on the primary of their slot
     keyspace events      on every primary, because each node publishes only its own
 
-After each change of the nodes, _place() compares where the topics are with where they belong. A topic that loses its
-place may miss messages. A `Gap` enters the inbox when all topics have their places again, and before that if one of
-them receives again. Each link sends PING when it is silent, so that a hung node makes the client look for a failover.
-
-Outside a cluster, one link has all topics, and its node may send bookmarks (see `bookmarks`). Then a message enters the
-inbox when a bookmark has followed it, and the end of the link is a `Break`. When the next link has all topics, it asks
-the node for the missed messages. There is a `Gap` only if the node cannot send them.
+At each node where it belongs, a topic is waiting, requested or confirmed. A confirmed topic that loses its place may
+miss messages. A `Gap` enters the inbox when all topics have their places again, and before that if one of them receives
+again. During a `Break`, the feeds decide about the gap, and no subscriber is complete.
 """
 
 import copy
 import math
+import re
 from collections import deque
-from collections.abc import Iterable
-from functools import partial
-from typing import Final, NamedTuple
+from collections.abc import Collection, Iterable
+from typing import Final
 
-from trivet_client.arguments import pack_command
-from trivet_client.core.bookmarks import Break, ask_for_messages
-from trivet_client.core.calls import RETRY_CODES
-from trivet_client.core.link import HEARTBEAT_S, PING, Bookmarks, Exchange, Link
-from trivet_client.core.machine import Job, Signal
-from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionRejected, describe, server_error
+from trivet_client.core.feeds import PATTERN, SHARD_CHANNEL, Feed, Feeds, Topic
+from trivet_client.core.machine import Job, Machine, Signal
+from trivet_client.errors import ClientError, ClusterUnavailable
 from trivet_client.events import Gap
 from trivet_client.slots import key_slot
-from trivet_client.topology import EMPTY
+from trivet_client.topology import NOWHERE
 from trivet_wire.addresses import Address
-from trivet_wire.bookmarks import BOOKMARK
-from trivet_wire.reply_reader import ErrorReply, PushNotification, Reply
 
-CHANNEL: Final = b"subscribe"
-PATTERN: Final = b"psubscribe"
-SHARD_CHANNEL: Final = b"ssubscribe"
 # Beyond this size of unread messages, the oldest are dropped.
 INBOX_BYTES: Final = 64 * 1024 * 1024
 _MESSAGE_BYTES: Final = 200
-_MESSAGE_KINDS: Final = {b"message": CHANNEL, b"pmessage": PATTERN, b"smessage": SHARD_CHANNEL}
 _LOCAL_PREFIXES: Final = (b"__keyspace@", b"__keyevent@", b"__keyspace*", b"__keyevent*", b"__key*")
-
-
-class Topic(NamedTuple):
-    """`kind` is the command that subscribes to it."""
-
-    kind: bytes
-    name: bytes
+_WILDCARD: Final = re.compile(rb"[*?[\\]")
 
 
 class Addition:
@@ -58,27 +39,12 @@ class Addition:
         self.error: ClientError | None = None
 
 
-class _Feed:
-    """The link to one node."""
-
-    def __init__(self, link: Link, bookmarks: Bookmarks) -> None:
-        self.link = link
-        self.bookmarks = bookmarks
-        # The messages since the latest bookmark.
-        self.held: list[list[bytes]] = []
-        # The messages that have come during a break. They count only after a gap: the missed ones include them.
-        self.early: list[list[bytes]] = []
-        # The requested topics, and those of them that the node has not yet confirmed.
-        self.topics: set[Topic] = set()
-        self.unconfirmed: set[Topic] = set()
-        # The command and the topic's name of each unanswered request. A confirmation begins with the same two.
-        self.requests: deque[list[bytes]] = deque()
-
-
 class Subscriber(Job):
-    """Runs until it is cancelled. `signal` tells of messages, confirmations and errors."""
+    """Stays parked until it is cancelled. `signal` tells of messages, confirmations and errors."""
 
-    def __init__(self, timeout_s: float) -> None:
+    _feeds: Feeds
+
+    def __init__(self, timeout_s: float, first_topics: Iterable[Topic] = ()) -> None:
         self.signal = Signal()
         self.is_complete = True
         # The error that the reader must raise next. It gets those for which no addition waits.
@@ -87,43 +53,56 @@ class Subscriber(Job):
         self.inbox: deque[list[bytes] | Gap] = deque()
         self._inbox_bytes = 0
         self._timeout_s = timeout_s
+        self._may_get_events = any(map(_may_match_events, first_topics))
         self._topics: dict[Topic, None] = {}
-        self._feeds: dict[Address, _Feed] = {}
-        self._home: Address | None = None
-        self._break: Break[Topic] | None = None
+        # These two have no empty values. `_requested` includes the confirmed topics.
+        self._waiting: dict[Address, dict[Topic, None]] = {}
+        self._requested: dict[Feed, set[Topic]] = {}
+        self._unconfirmed: set[tuple[Feed, Topic]] = set()
+        self._home = NOWHERE
         self._has_begun = False
         self._has_gap = False
         # Since the latest `Gap`, a topic has got its place again.
         self._has_resumed = False
         self._cause = "no live node is known"
-        self._attempts = 0
-        self._place_at = math.inf
         self._deadline = math.inf
 
+    def start(self, machine: Machine) -> None:
+        # After a break, a node sends no missed messages to a link that may have missed keyspace events (rule B5).
+        # So such subscribers share another link, or they would give their gaps to all.
+        is_apart = self._may_get_events and not machine.clustered
+        feeds = machine.feeds.get(is_apart)
+        if not isinstance(feeds, Feeds) or not machine.has(feeds):
+            feeds = machine.feeds[is_apart] = Feeds()
+            feeds.start(machine)
+        self.machine, self._feeds = machine, feeds
+        machine.park(self)
+        feeds.subscribers[self] = None
+
     def add(self, topics: Iterable[Topic], addition: Addition | None = None) -> None:
+        if self.is_done:
+            return
         if addition is not None:
             self._additions.append(addition)
-        added = dict.fromkeys(topics)
+        added = {topic: None for topic in topics if topic not in self._topics}
         self._topics |= added
-        if not self.is_done:
-            self._settle(self._places(added))
+        self._place(added)
 
     def abandon(self, addition: Addition) -> None:
         """Its caller waits no longer. If that caller has got a refusal, further refusals of its topics are dropped."""
         if addition.error is None and addition in self._additions:
             self._additions.remove(addition)
 
-    def remove(self, topics: Iterable[Topic]) -> None:
+    def remove(self, topics: Collection[Topic]) -> None:
+        self._stop_waiting(topics)
         for topic in topics:
             self._topics.pop(topic, None)
-            if self._break is not None:
-                self._break.topics.discard(topic)
-            for feed in self._feeds.values():
-                if topic in feed.topics:
-                    self._leave(feed, [topic])
-        for address in [address for address, feed in self._feeds.items() if not feed.topics]:
-            self._close(address)
-        self._check_completion()
+            if self._feeds.broken is not None:
+                self._feeds.broken.forget(topic, self)
+            for feed in [feed for feed, requested in self._requested.items() if topic in requested]:
+                self._forget(feed, topic)
+                feed.leave(self, topic)
+        self.check_completion()
 
     def take(self) -> list[bytes] | Gap | None:
         """Return the oldest entry of the inbox, or None."""
@@ -138,259 +117,179 @@ class Subscriber(Job):
             self._deadline = self._new_deadline()
 
     def tick(self, now: float) -> float:
-        if now >= self._place_at:
-            self._place()
         if now >= self._deadline:
             self._deadline = self._new_deadline()
-            cause = self.machine.cause_of_delay(self._cause)
-            self._fail(ClusterUnavailable(f"no node accepts the subscription; last: {cause}"))
-        for feed in self._feeds.values():
-            if feed.link.is_idle and now - feed.link.heard_at >= HEARTBEAT_S:
-                feed.link.submit(Exchange(PING, 1, None))
-        return min(self._place_at, self._deadline, now + HEARTBEAT_S / 4)
-
-    def search_ended(self, has_changed: bool) -> None:
-        failure = self.machine.discovery.failure
-        if has_changed:
-            self._place()
-            if self._has_begun and not self.is_complete and self._break is None and any(map(_is_local, self._topics)):
-                self._has_gap, self._cause = True, "the primaries have changed"
-        elif failure is not None and self.machine.router.fetched is EMPTY:
-            self._cause = str(failure)
-            if isinstance(failure, ConnectionRejected):
-                self._fail(copy.copy(failure))
-
-    def recover(self, failure: Exception) -> None:
-        self._feeds.clear()
-        self._break = None
-        self._inbox_bytes = sum(_size_bytes(entry) for entry in self.inbox if isinstance(entry, list))
-        self._has_gap, self._cause = self._has_begun, describe(failure)
-        self._retry()
+            cause = next(filter(None, map(self._feeds.causes.get, self._waiting)), self._cause)
+            cause = self.machine.cause_of_delay(cause)
+            self.fail(ClusterUnavailable(f"no node accepts the subscription; last: {cause}"))
+        self.machine.park(self, self._deadline)
+        return self._deadline
 
     def finish(self) -> None:
-        super().finish()
-        for address in list(self._feeds):
-            self._close(address)
+        self.is_done = True
+        if self.machine.has(self):
+            self.machine.unpark(self)
+            self.remove(list(self._topics))
+            self._feeds.subscribers.pop(self, None)
+            if not self._feeds.subscribers:
+                self._feeds.finish()
         self.signal.notify()
+        super().finish()
 
-    def _place(self) -> None:
-        if self.is_done:
-            return
-        self._place_at = math.inf
+    # Calls from the feeds.
+
+    def confirmed(self, feed: Feed, topic: Topic) -> None:
+        self._unconfirmed.discard((feed, topic))
+        self._has_resumed = self._has_gap
+        self.check_completion()
+
+    def refused(self, topic: Topic, error: ClientError) -> None:
+        self._report(error, [each for each in self._additions if topic in each.topics])
+        self.remove([topic])
+
+    def lost(self, feed: Feed, topic: Topic, cause: str) -> None:
+        self._has_gap |= (feed, topic) not in self._unconfirmed and self._feeds.broken is None
+        self._cause = self._feeds.causes[feed.address] = cause
+        self._forget(feed, topic)
+        self._wait(feed.address, [topic])
+        self.check_completion()
+
+    def retry(self, address: Address) -> None:
+        self._place(list(self._waiting.get(address, ())))
+
+    def follow_topology(self) -> None:
         places = self._places(self._topics)
-        for address, feed in list(self._feeds.items()):
-            if address in places:
-                self._leave(feed, sorted(feed.topics.difference(places[address])))
-            else:
-                self._lose_link(feed, f"{address} no longer serves the topic")
-                self._feeds.pop(address).link.close()
-        self._settle(places)
+        for feed, requested in list(self._requested.items()):
+            for topic in sorted(requested.difference(places.get(feed.address, ()))):
+                self.lost(feed, topic, f"{feed.address} no longer serves the topic")
+                feed.leave(self, topic)
+        self._place(self._topics)
+        is_missing = self._has_begun and not self.is_complete and self._feeds.broken is None
+        if is_missing and any(map(_is_local, self._topics)):
+            self._has_gap, self._cause = True, "the primaries have changed"
 
-    def _leave(self, feed: _Feed, topics: list[Topic]) -> None:
-        self._lose(feed, topics, f"{feed.link.address} no longer serves the topic")
-        for topic in topics:
-            self._request(feed, topic.kind.replace(b"sub", b"unsub"), topic)
+    def restart(self, cause: str) -> None:
+        """Trust only the topics and the inbox: an exception has interrupted the client."""
+        self._waiting, self._requested, self._unconfirmed = {}, {}, set()
+        self._inbox_bytes = sum(_size_bytes(entry) for entry in self.inbox if isinstance(entry, list))
+        self._has_gap, self._cause = self._has_begun, cause
+        if self._topics:
+            self._wait(NOWHERE, self._topics)
+        self.check_completion()
 
-    def _settle(self, places: dict[Address | None, list[Topic]]) -> None:
-        for place, topics in places.items():
-            if place is None:
-                self._retry()
-            else:
-                self._subscribe(self._feeds.get(place) or self._open(place), topics)
-        self._check_completion()
-
-    def _places(self, topics: Iterable[Topic]) -> dict[Address | None, list[Topic]]:
-        """Return the topics that belong on each node. None has those that lack a live node."""
-        router = self.machine.router
-        places: dict[Address | None, list[Topic]] = {}
-        home = None
-        for topic in topics:
-            addresses: list[Address | None]
-            if topic.kind == SHARD_CHANNEL:
-                addresses = [router.primary_of[key_slot(topic.name)]]
-            elif _is_local(topic):
-                addresses = [None if each in router.fetched.failed else each for each in router.fetched.primaries]
-            else:
-                home = self._home = home or self._choose_home(topic)
-                addresses = [home]
-            for address in addresses or [None]:
-                places.setdefault(address, []).append(topic)
-        return places
-
-    def _choose_home(self, first: Topic) -> Address | None:
-        machine = self.machine
-        alive = machine.router.live_primaries
-        if self._home in self._feeds and self._home in alive:
-            return self._home
-        now = machine.host.now()
-        # This client's PUBLISH goes to the primary of the channel's slot.
-        nearest = machine.router.primary_of[key_slot(first.name)]
-        return min(alive, key=lambda each: (machine.nodes.is_suspect(each, now), each != nearest), default=None)
-
-    def _open(self, address: Address) -> _Feed:
-        link = self.machine.nodes.dedicated(address)
-        feed = self._feeds[address] = _Feed(link, ask_for_messages(self.machine, link))
-        feed.link.intercept = partial(self._intercept, feed)
-        feed.link.on_close.append(partial(self._link_closed, feed))
-        return feed
-
-    def _close(self, address: Address) -> None:
-        feed = self._feeds.pop(address)
-        self._release(feed)
-        feed.link.close()
-
-    def _subscribe(self, feed: _Feed, topics: list[Topic]) -> None:
-        for topic in topics:
-            if topic not in feed.topics:
-                feed.topics.add(topic)
-                feed.unconfirmed.add(topic)
-                self._request(feed, topic.kind, topic)
-
-    def _request(self, feed: _Feed, command: bytes, topic: Topic) -> None:
-        feed.requests.append([command, topic.name])
-        feed.link.submit(Exchange(pack_command((command.upper(), topic.name)), 1, partial(self._answered, feed, topic)))
-
-    def _answered(self, feed: _Feed, topic: Topic, exchange: Exchange) -> None:
-        command, _ = feed.requests.popleft()
-        if exchange.failure is not None or command != topic.kind:
-            return
-        (reply,) = exchange.replies
-        if not isinstance(reply, ErrorReply):
-            feed.unconfirmed.discard(topic)
-            self._has_resumed = self._has_gap
-        elif reply.code in RETRY_CODES or reply.code in ("MOVED", "ASK", "BUSY"):
-            self._lose(feed, [topic], f"{feed.link.address} answered {str(reply)!r}")
-            self._retry()
-        else:
-            self._report(server_error(reply), [each for each in self._additions if topic in each.topics])
-            self.remove([topic])
-        self._check_completion()
-
-    def _intercept(self, feed: _Feed, reply: Reply) -> bool:
-        if not isinstance(reply, list) or len(reply) < 3 or not isinstance(reply[0], bytes):
-            return type(reply) is PushNotification
-        kind = _MESSAGE_KINDS.get(reply[0])
-        if kind is not None:
-            # Before the confirmation, a message belongs to an earlier subscription, and can be older than others.
-            if (kind, reply[1]) in feed.topics and (kind, reply[1]) not in feed.unconfirmed:
-                feed.held.append(reply)
-                if not feed.bookmarks.text:
-                    self._release(feed)
-        elif reply[0] == BOOKMARK:
-            feed.bookmarks.take(reply)
-            self._release(feed)
-        elif feed.requests and reply[:2] == feed.requests[0]:
-            return False
-        elif reply[0] in (b"sunsubscribe", b"unsubscribe"):
-            # The slot has moved. Early versions of Redis 7.0 say `unsubscribe`.
-            self._lose(feed, [Topic(SHARD_CHANNEL, reply[1])], f"the slot has left {feed.link.address}")
-            self._retry()
-        return True
-
-    def _release(self, feed: _Feed) -> None:
-        held, feed.held = feed.held, []
-        if self._break is None:
-            self._deliver_all(held)
-        else:
-            feed.early += held
-
-    def _deliver_all(self, messages: Iterable[list[bytes]]) -> None:
-        for message in messages:
-            self._deliver(message)
-
-    def _catch_up(self, pending: Break[Topic], feed: _Feed, answer: Reply) -> None:
-        """End the break, with the missed messages or with a gap."""
-        is_refused = isinstance(answer, ErrorReply)
-        if is_refused and (answer.code == "BUSY" or (answer.code in RETRY_CODES and self.machine.knows_replicas)):
-            # The sentinels may name another primary soon.
-            pending.postpone()
-            feed.link.close(ConnectionError(f"it answered {str(answer)!r}"))
-            return
-        early, feed.early, self._break = feed.early, [], None
-        if is_refused:
-            self._deliver_all(pending.held)
-            if pending.topics:
-                self.inbox.append(self._gap(f"{self._cause}, then {answer}"))
-                self.signal.notify()
-            self._deliver_all(early)
-        else:
-            (feed.bookmarks.text, missed), feed.held = answer, []
-            self._deliver_all(each for each in missed if (_MESSAGE_KINDS[each[0]], each[1]) in pending.topics)
-        self._check_completion()
-
-    def _deliver(self, message: list[bytes]) -> None:
+    def deliver(self, message: list[bytes]) -> None:
         if self._inbox_bytes > INBOX_BYTES:
             while self._inbox_bytes > INBOX_BYTES * 0.9:
                 self.take()
-            self.inbox.appendleft(self._gap("the application reads too slowly"))
+            self.inbox.appendleft(self._feeds.gap("the application reads too slowly"))
         if self._has_resumed:
             self._has_resumed = False
-            self.inbox.append(self._gap(self._cause))
+            self.add_gap(self._cause)
         self.inbox.append(message)
         self._inbox_bytes += _size_bytes(message)
         self.signal.notify()
 
-    def _link_closed(self, feed: _Feed, link: Link) -> None:
-        if self._feeds.get(link.address) is feed:
-            del self._feeds[link.address]
-            self._lose_link(feed, f"{link.address}: {describe(link.failure or ConnectionError())}")
-            if isinstance(link.failure, ConnectionRejected):
-                self._fail(copy.copy(link.failure))
-            self._retry()
+    def add_gap(self, cause: str) -> None:
+        self.inbox.append(self._feeds.gap(cause))
+        self.signal.notify()
 
-    def _lose_link(self, feed: _Feed, cause: str) -> None:
-        if self._break is None and feed.bookmarks.text:
-            self._break = Break(feed.bookmarks, feed.topics - feed.unconfirmed, feed.held)
-        self._lose(feed, list(feed.topics), cause)
+    def fail(self, error: ClientError) -> None:
+        """Report an error that concerns all topics."""
+        self._report(copy.copy(error), [each for each in self._additions if each.error is None])
+        self._additions.clear()
 
-    def _lose(self, feed: _Feed, topics: list[Topic], cause: str) -> None:
-        for topic in topics:
-            if topic in self._topics and topic in feed.topics:
-                self._has_gap |= topic not in feed.unconfirmed and self._break is None
-                self._cause = cause
-            feed.topics.discard(topic)
-            feed.unconfirmed.discard(topic)
-
-    def _retry(self) -> None:
-        if self._place_at == math.inf:
-            self._attempts += 1
-            self._place_at = self.machine.host.now() + self.machine.router.backoff_s(self._attempts)
-            self.machine.host.tick_by(self._place_at)
-        self.machine.discovery.request()
-        self._check_completion()
-
-    def _check_completion(self) -> None:
-        is_placed = self._place_at == math.inf and not any(feed.unconfirmed for feed in self._feeds.values())
-        if not self._topics:
-            self._break = None
-        self.is_complete = is_placed and self._break is None
-        if not self.is_complete:
-            self._deadline = min(self._deadline, self._new_deadline())
-            if is_placed and self._break is not None and self._feeds:
-                (feed,) = self._feeds.values()
-                self._break.ask(feed.link, feed.bookmarks, partial(self._catch_up, self._break, feed))
+    def check_completion(self) -> None:
+        is_placed = not self._waiting and not self._unconfirmed
+        if self._feeds.broken is not None:
+            self._feeds.broken.note_placed(self, is_placed)
+            self._feeds.check_break()
+        if self.is_done:
             return
-        self._attempts, self._deadline, self._has_begun = 0, math.inf, True
+        self.is_complete = is_placed and (self._feeds.broken is None or not self._topics)
+        if not self.is_complete:
+            if self._deadline == math.inf:
+                self._deadline = self._new_deadline()
+                self.machine.park(self, self._deadline)
+            return
+        self._deadline = math.inf
+        self._has_begun |= bool(self._topics)
         self._additions.clear()
         if isinstance(self.error, ClusterUnavailable):
             self.error = None
         if self._has_gap:
             self._has_gap = self._has_resumed = False
-            self.inbox.append(self._gap(self._cause))
+            self.add_gap(self._cause)
         self.signal.notify()
+
+    # The places of the topics.
+
+    def _place(self, topics: Collection[Topic]) -> None:
+        self._stop_waiting(topics)
+        for address, wanted in self._places(topics).items():
+            feed = self._feeds.feed_at(address)
+            if feed is None:
+                self._wait(address, wanted)
+                if self.machine.clustered and (movable := list(filter(_belongs_at_home, wanted))):
+                    # Another node may return before this one.
+                    self._wait(NOWHERE, movable)
+                continue
+            for topic in wanted:
+                if topic not in self._requested.setdefault(feed, set()):
+                    self._requested[feed].add(topic)
+                    self._unconfirmed.add((feed, topic))
+                    feed.join(self, topic)
+        self.check_completion()
+
+    def _places(self, topics: Iterable[Topic]) -> dict[Address, list[Topic]]:
+        """Return the topics that belong on each node, which may have failed. NOWHERE has those without a node."""
+        router = self.machine.router
+        places: dict[Address, list[Topic]] = {}
+        home = None
+        for topic in topics:
+            if _belongs_at_home(topic):
+                home = self._home = home or self._choose_home(topic)
+                addresses = [home]
+            elif topic.kind == SHARD_CHANNEL:
+                addresses = [self._primary_of(topic)]
+            else:
+                addresses = list(router.fetched.primaries)
+            for address in addresses or [NOWHERE]:
+                places.setdefault(address, []).append(topic)
+        return places
+
+    def _primary_of(self, topic: Topic) -> Address:
+        slot = key_slot(topic.name)
+        shard = self.machine.router.fetched.owners[slot]
+        return self.machine.router.moves.get(slot, NOWHERE if shard is None else shard.primary)
+
+    def _choose_home(self, first: Topic) -> Address:
+        machine = self.machine
+        alive = machine.router.live_primaries
+        if self._feeds.open.get(self._home) in self._requested and self._home in alive:
+            return self._home
+        # This client's PUBLISH goes to the primary of the channel's slot.
+        nearest, now = self._primary_of(first), machine.host.now()
+        return min(alive, key=lambda each: (machine.nodes.is_suspect(each, now), each != nearest), default=nearest)
+
+    def _wait(self, address: Address, topics: Iterable[Topic]) -> None:
+        self._waiting.setdefault(address, {}).update(dict.fromkeys(topics))
+        self._feeds.wait(self, address)
+
+    def _stop_waiting(self, topics: Collection[Topic]) -> None:
+        for address, waiting in list(self._waiting.items()):
+            for topic in topics:
+                waiting.pop(topic, None)
+            if not waiting:
+                del self._waiting[address], self._feeds.queues[address].subscribers[self]
+
+    def _forget(self, feed: Feed, topic: Topic) -> None:
+        self._unconfirmed.discard((feed, topic))
+        self._requested[feed].discard(topic)
+        if not self._requested[feed]:
+            del self._requested[feed]
 
     def _new_deadline(self) -> float:
         return self.machine.host.now() + (self._timeout_s or self.machine.options.response_timeout_s)
-
-    def _gap(self, cause: str) -> Gap:
-        gap = Gap(cause)
-        self.machine.host.report(gap)
-        return gap
-
-    def _fail(self, error: ClientError) -> None:
-        """Report an error that concerns all topics."""
-        self._report(error, [each for each in self._additions if each.error is None])
-        self._additions.clear()
 
     def _report(self, error: ClientError, additions: list[Addition]) -> None:
         if not additions:
@@ -402,6 +301,15 @@ class Subscriber(Job):
 
 def _is_local(topic: Topic) -> bool:
     return topic.name.startswith(_LOCAL_PREFIXES)
+
+
+def _belongs_at_home(topic: Topic) -> bool:
+    return topic.kind != SHARD_CHANNEL and not _is_local(topic)
+
+
+def _may_match_events(topic: Topic) -> bool:
+    start = _WILDCARD.split(topic.name)[0]
+    return _is_local(topic) or (topic.kind == PATTERN and any(each.startswith(start) for each in _LOCAL_PREFIXES))
 
 
 def _size_bytes(message: list[bytes]) -> int:

@@ -201,7 +201,8 @@ class BaseClient(BroadcastCommands[V], AcrossSlots[V], Scans[V], Cursors[V]):
     ) -> Subscription[V]:
         """Return a `Subscription`, which subscribes at the start of an `with` block.
 
-        The reader calls `on_gap` when it reaches a place where messages may be missing.
+        The reader calls `on_gap` when it reaches a place where messages may be missing. If that is a coroutine
+        function, a client on asyncio or trio awaits it, and the blocking client raises TypeError here.
         """
         return Subscription(
             self._dispatcher, channels, patterns, self._decode, shard_channels=shard_channels, on_gap=on_gap

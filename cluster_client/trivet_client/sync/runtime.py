@@ -2,11 +2,13 @@
 
 import time
 import weakref
+from collections.abc import Callable
+from inspect import iscoroutine, iscoroutinefunction
 
 from trivet_client.shells.blocking import BlockingShell
-from trivet_client.shells.shell import MachineMaker
+from trivet_client.shells.shell import MachineMaker, T
 
-__all__ = ["RunningShell", "Runtime", "sleep"]
+__all__ = ["RunningShell", "Runtime", "checked_callback", "sleep"]
 
 RunningShell = BlockingShell
 
@@ -52,6 +54,20 @@ class Runtime:
 def sleep(seconds: float) -> None:
     """gevent and eventlet can replace `time.sleep` after the import."""
     time.sleep(seconds)
+
+
+def checked_callback(name: str, function: Callable[[T], object]) -> Callable[[T], None]:
+    """Raise TypeError for an async function. A lambda that returns a coroutine shows that only when it is called."""
+    refusal = f"the blocking client cannot await {name}; pass a plain function, or use the async client"
+    if iscoroutinefunction(function) or iscoroutinefunction(type(function).__call__):
+        raise TypeError(refusal)
+
+    def call(argument: T) -> None:
+        if iscoroutine(result := function(argument)):
+            result.close()
+            raise TypeError(refusal)
+
+    return call
 
 
 def _close_all(shells: dict[int, BlockingShell]) -> None:

@@ -32,6 +32,14 @@ async def break_links(servers):
         await anyio.sleep(0.01)
 
 
+async def during_a_break(client, *lines):
+    """One pipeline ends the subscriber's link and runs the commands, so the subscriber cannot be back in between."""
+    pipeline = client.pipeline()
+    for line in ("CLIENT KILL TYPE pubsub", *lines):
+        pipeline.command(*line.split())
+    await pipeline.execute()
+
+
 async def kill_primary(servers):
     """In a cluster, this is the primary of the key `a`."""
     servers.kill(servers.primary_of("a") if isinstance(servers, LocalCluster) else servers.primary)

@@ -6,7 +6,15 @@ from functools import partial
 import anyio
 import pytest
 
-from tests.simulation.client.applications import break_links, connect, fail_over, kill_primary, machine_of, together
+from tests.simulation.client.applications import (
+    break_links,
+    connect,
+    during_a_break,
+    fail_over,
+    kill_primary,
+    machine_of,
+    together,
+)
 from tests.support.amount import scaled
 from trivet_client import ClusterUnavailable
 from trivet_client.core.link import Link
@@ -20,14 +28,6 @@ async def read_all(messages):
     while (message := await messages.get_message(5)) is not None:
         found.append(message)
     return found
-
-
-async def during_a_break(client, *lines):
-    """One pipeline ends the subscriber's link and runs the commands, so the subscriber cannot be back in between."""
-    pipeline = client.pipeline()
-    for line in ("CLIENT KILL TYPE pubsub", *lines):
-        pipeline.command(*line.split())
-    await pipeline.execute()
 
 
 @pytest.mark.parametrize("protocol", [2, 3])

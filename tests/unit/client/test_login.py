@@ -8,10 +8,11 @@ from tests.support.virtual_host import VirtualHost
 from trivet_client import Address, AuthenticationError, ClusterUnavailable, CredentialsFailed, Options
 from trivet_client.core.batch import Batch
 from trivet_client.core.calls import CallMaker
+from trivet_client.core.feeds import CHANNEL, Topic
 from trivet_client.core.login import LONGEST_CALL_S, NoCredentials
 from trivet_client.core.machine import Refresh
 from trivet_client.core.sources import ClusterSource, FixedSource
-from trivet_client.core.subscriber import CHANNEL, Subscriber, Topic
+from trivet_client.core.subscriber import Subscriber
 from trivet_wire.reply_reader import ErrorReply
 
 ADDRESSES = tuple(Address("node", port) for port in range(1, 7))
