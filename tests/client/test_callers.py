@@ -147,6 +147,24 @@ def test_a_forked_child_connects_anew(redis_server):
     assert run_program(program, *redis_server.address) == "child True\nparent True"
 
 
+def test_a_forked_child_does_not_unsubscribe_its_parent(redis_server):
+    program = """
+        import os, sys
+        from trivet_client import sync
+
+        client = sync.Client(sys.argv[1], int(sys.argv[2]))
+        with client.subscribe("other"), client.subscribe("a") as messages:
+            if os.fork() == 0:
+                with client.subscribe("a"):
+                    print(client.publish("a", 1))
+                sys.exit()
+            os.wait()
+            client.publish("a", 2)
+            print(messages.get_message(30).data, messages.get_message(30).data, messages.gaps)
+    """
+    assert run_program(program, *redis_server.address) == "2\nb'1' b'2' 0"
+
+
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("receiver", ["caller", "another thread"])
 def test_the_blocking_client_works_after_ctrl_c_at_any_moment(own_redis_server, receiver):

@@ -125,7 +125,7 @@ def bystanders(client, server):
 @pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_first=1)
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-@pytest.mark.parametrize("scenario", [*SCENARIOS, "call beside others"])
+@pytest.mark.parametrize("scenario", [*SCENARIOS, "call beside others", "subscription beside others"])
 def test_a_handler_raises(server, scenario):
     program = Blocking(client := sync.Client(*server.address, **OPTIONS))
     with ExitStack() as stack:

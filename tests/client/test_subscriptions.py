@@ -135,6 +135,21 @@ async def test_a_message_of_an_earlier_subscription_is_dropped(shell):
         assert (await anext(messages)).data == b"new"
 
 
+async def test_a_slot_that_moves_during_sunsubscribe_does_not_break_the_link(shell):
+    async def node(request):
+        if request[0] == b"SUNSUBSCRIBE":
+            return b">3\r\n+sunsubscribe\r\n+a\r\n:1\r\n-MOVED 15495 :1\r\n>3\r\n+smessage\r\n+b\r\n+m\r\n"
+        return b">3\r\n+ssubscribe\r\n+%b\r\n:1\r\n" % request[1] if request[0] == b"SSUBSCRIBE" else UNKNOWN
+
+    async with (
+        scripted(node) as server,
+        shell.Client(*server.address) as client,
+        client.subscribe(shard_channels=["a", "b"]) as messages,
+    ):
+        await messages.unsubscribe(shard_channels="a")
+        assert await messages.get_message(PATIENCE_S) == Message(b"b", b"m")
+
+
 async def test_a_slow_reader_loses_the_oldest_messages(shell, server, monkeypatch):
     monkeypatch.setattr(subscriber, "INBOX_BYTES", 2000)
     async with shell.Client(*server.address) as client, client.subscribe("a") as messages:

@@ -201,6 +201,29 @@ async def test_a_subscription_begins_although_the_queue_of_its_shard_was_full(sh
         await together(cut, call, subscribe)
 
 
+async def test_a_channel_moves_to_the_first_node_that_returns(shell, trivet_cluster):
+    async with (
+        connect(shell, trivet_cluster) as client,
+        client.subscribe("a") as messages,
+        trivet_cluster.clients_cut([trivet_cluster.primary_of(key) for key in "ac"]),
+    ):
+        async with trivet_cluster.clients_cut([trivet_cluster.primary_of("b")]):
+            _, gaps = await read(messages, 2)
+        assert await read(messages, 2) == ([], gaps + 1)
+
+
+@pytest.mark.trivet_seeds(1)
+@pytest.mark.trivet_sentinels(sync=True, proxy=True)
+async def test_subscriptions_share_a_link_to_the_proxy(shell, trivet_sentinels):
+    async with shell.Client.from_url(trivet_sentinels.proxy_url) as client, client.subscribe("a") as first:
+        async with client.subscribe("a", "b") as second:
+            await fail_over(trivet_sentinels)
+            await client.publish("a", 1)
+            assert await read(second) == ([1], 0)
+        assert await client.publish("a", 2) == 1
+        assert await read(first) == ([1, 2], 0)
+
+
 async def come_and_go(shell, servers, monkeypatch, faults):
     """Subscriptions with common topics join and leave during faults. Return the number of their gaps.
 
