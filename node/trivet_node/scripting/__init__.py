@@ -21,6 +21,7 @@ bits.py structs.py serializers.py    the script libraries `bit`, `struct`, `cjso
 randomness.py                        math.random
 sandbox.lua base.lua errors.lua      the sandbox, Lua's own libraries in it, and its errors
 guards.lua                           guards against the defects of Lua 5.1.5
+long.lua                             integers of 64 bits in texts, on Windows
 patterns.lua                         string.find and the like, if C could take very long
 replies.lua cjson.lua cmsgpack.lua   script results as replies, JSON, MessagePack
 api.c base.c bits.c cjson.c          the C forms, which replace their namesakes in a compiled build

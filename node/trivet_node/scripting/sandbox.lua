@@ -26,6 +26,8 @@ local tostring, collectgarbage, match, gsub = tostring, collectgarbage, string.m
 local as_function, gcinfo, select = python.as_function, gcinfo, select
 local PRELUDE = host.PRELUDE
 
+if string.format('%d', 2^32) ~= '4294967296' then string.format, tonumber = host.load('long.lua')() end
+
 ---------------------------------------------------------------- readonly tables
 
 -- The real table of each proxy.
