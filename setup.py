@@ -234,6 +234,8 @@ def description() -> str:
 settings = tomllib.loads(Path("pyproject.toml").read_text(encoding="utf-8"))
 extras = settings["project"]["optional-dependencies"]
 compiled = "1" in (os.environ.get("TRIVET_COMPILED"), os.environ.get("TRIVET_TUNED"))
+if compiled and sys.platform == "win32":
+    sys.exit("Compiling Trivet needs Linux or macOS. On Windows, install it without TRIVET_COMPILED and TRIVET_TUNED.")
 # The compiler of macOS is clang.
 tuned = os.environ.get("TRIVET_TUNED") == "1" and sys.platform == "linux"
 # pip also runs this file to get the requirements and the metadata. Only a build needs the extensions.

@@ -16,7 +16,6 @@ All of them share calls.py, errors.py, network.py, signals.py and tables.py.
 """
 
 import importlib
-import sys
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -43,8 +42,4 @@ def __getattr__(name: str) -> Any:
     """Import a public class when it is first used, so that the `trivet` command starts fast."""
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    if sys.platform == "win32" and name != "LocalServerError":
-        raise __getattr__("LocalServerError")(
-            "Trivet needs Linux or macOS. On Windows, use WSL or its container image."
-        )
     return getattr(importlib.import_module(f"trivet_deploy.{_MODULES[name]}"), name)

@@ -1,5 +1,17 @@
 """The error of the supervisor, the back ends, the faults and the local servers."""
 
+import sys
+
 
 class LocalServerError(Exception):
     """The local servers cannot do what you asked. The message says why, and what helps."""
+
+
+class NeedsUnix(LocalServerError):
+    """Windows lacks this part of Trivet."""
+
+
+def require_unix(what: str, instead: str) -> None:
+    """Raise NeedsUnix on Windows, with one line that says what to use instead."""
+    if sys.platform == "win32":
+        raise NeedsUnix(f"{what} needs Linux or macOS. On Windows, use {instead}.")

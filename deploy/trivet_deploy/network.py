@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from itertools import islice, takewhile
 
 from trivet_wire.addresses import BUS_PORT_OFFSET
+from trivet_wire.process.portable import IS_WINDOWS
 
 LOOPBACK = "127.0.0.1"
 # Systems use ports from 32768 (Linux) or 49152 for outgoing connections. free_ports() searches below, also for the bus
@@ -18,12 +19,15 @@ _reservations: dict[int, socket.socket] = {}
 
 def can_listen(port: int, host: str = LOOPBACK) -> bool:
     """Return whether a server could listen on `port` now."""
-    with socket.socket() as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind((host, port))
-        except OSError:
-            return False
+    # On Windows, SO_REUSEADDR can take a port that is in use. Even without it, a socket for one address takes the
+    # connections of a server that listens on all addresses.
+    for address in (host, "") if IS_WINDOWS else (host,):
+        with socket.socket() as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not IS_WINDOWS)
+            try:
+                probe.bind((address, port))
+            except OSError:
+                return False
     return True
 
 

@@ -6,6 +6,7 @@ raises runs trio by run_until_signal(), or inside interrupt_delayed().
 """
 
 import signal
+import sys
 import threading
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
@@ -114,11 +115,14 @@ def interrupt_dropped() -> Iterator[None]:
 
 def start_without_signals(thread: threading.Thread) -> None:
     """Start a thread that blocks all signals, so that it cannot take those that `trivet run` passes on."""
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-    try:
+    if sys.platform == "win32":
         thread.start()
-    finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    else:
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+        try:
+            thread.start()
+        finally:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
 async def _call_on_each(signals: AsyncIterator[int], react: Callable[[], None]) -> None:

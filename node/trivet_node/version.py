@@ -3,8 +3,10 @@
 import os
 import sys
 from importlib.metadata import version
-from typing import Final
+from typing import Any, Final
 
 TRIVET_VERSION: Final = version("trivet")
 EXECUTABLE: Final = sys.executable
-OPERATING_SYSTEM: Final = " ".join([os.uname().sysname, os.uname().release, os.uname().machine])
+# platform.uname() would start a slow query on Windows.
+_SYSTEM: Final[Any] = vars(os)["uname"]() if "uname" in vars(os) else None
+OPERATING_SYSTEM: Final = f"{_SYSTEM.sysname} {_SYSTEM.release} {_SYSTEM.machine}" if _SYSTEM else "Windows"

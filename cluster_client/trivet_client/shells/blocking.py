@@ -13,7 +13,6 @@ A signal handler or a finalizer can run at any point of a caller, and use the cl
 
 import _thread
 import asyncio
-import socket
 import threading
 from collections import deque
 from collections.abc import Awaitable, Callable
@@ -52,7 +51,7 @@ class BlockingShell(Shell):
         self._events: list[Event] = []
         self._watched: dict[int, Channel] = {}
         # A byte on this pair of sockets interrupts the poller.
-        self._alarm, self._alarm_sender = socket.socketpair()
+        self._alarm, self._alarm_sender = portable.alarm_pair()
         self._alarm.setblocking(False)
         self._alarm_sender.setblocking(False)
         self._replace_poll()

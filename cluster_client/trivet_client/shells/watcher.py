@@ -13,7 +13,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from trivet_wire.process.portable import select_sockets
+from trivet_wire.process.portable import alarm_pair, select_sockets
 
 # A loop tells nobody that it has been closed, so the thread looks this often.
 _LOOK_EVERY_S: Final = 0.5
@@ -52,7 +52,7 @@ class SocketWatcher:
             if sender is not None:
                 sender.close()
         elif sender is None:
-            alarm, sender = socket.socketpair()
+            alarm, sender = alarm_pair()
             sender.setblocking(False)
             _thread.start_new_thread(self._run, (alarm, sender))
             self._alarm_sender = sender

@@ -5,11 +5,33 @@ other commands (click, rich, docker), which would cost the server start-up time 
 """
 
 import gc
+import io
 import os
 import signal
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+
+from trivet_deploy.errors import NeedsUnix, require_unix
+
+# The commands that Windows lacks, by what to use instead.
+_NOT_ON_WINDOWS = {
+    "`trivet run`, Docker Compose or WSL": ("up", "down", "list", "node", "sentinel", "proxy"),
+    "`trivet run --faults` with `trivet fault`, or WSL": ("drill",),
+    "redis-cli or iredis with the address in REDIS_URL": ("cli",),
+    "WSL or the container image": ("demo", "configure", "backup", "restore", "rdb", "aof", "simulate", "bench"),
+}
+
+
+def refusal_on_windows(command: str) -> str | None:
+    """Return a line that says what to use instead, if this is Windows and it lacks the command."""
+    for instead, commands in _NOT_ON_WINDOWS.items():
+        if command in commands:
+            try:
+                require_unix(f"`trivet {command}`", instead)
+            except NeedsUnix as error:
+                return str(error)
+    return None
 
 
 def end_on_sigterm() -> None:
@@ -30,11 +52,15 @@ def _without_collections() -> Iterator[None]:
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command line `argv` (without the program's name) and return the exit status."""
-    if sys.platform == "win32":
-        sys.stderr.write("trivet: Trivet needs Linux or macOS. On Windows, use WSL or its container image.\n")
-        return 1
     end_on_sigterm()
     arguments = list(sys.argv[1:] if argv is None else argv)
+    if sys.platform == "win32":
+        if arguments and (refusal := refusal_on_windows(arguments[0])):
+            sys.stderr.write(f"Error: {refusal}\n")
+            return 1
+        # A pipe or a file has a code page such as cp1252, and keys can contain any character.
+        if isinstance(sys.stdout, io.TextIOWrapper):
+            sys.stdout.reconfigure(errors="backslashreplace")
     if arguments[:1] == ["node"]:
         with _without_collections():
             from trivet_node.__main__ import main as node  # noqa: PLC0415 (see above)

@@ -10,6 +10,7 @@ from typing import Any
 
 import click
 
+from trivet_deploy.cli import refusal_on_windows
 from trivet_wire.build import build_text
 
 # For each task: the name of a command, its module and function in this package, and its line in `trivet --help`.
@@ -75,7 +76,7 @@ class _LazyGroup(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name in _MEANT and not ctx.resilient_parsing:
             ctx.fail(f"No such command '{cmd_name}'. To {cmd_name} a cluster, run `trivet {_MEANT[cmd_name]}`.")
-        if (function := _FUNCTIONS.get(cmd_name)) is None:
+        if (function := _FUNCTIONS.get(cmd_name)) is None or refusal_on_windows(cmd_name):
             return None
         module, _, attribute = function.partition(":")
         command: click.Command = getattr(importlib.import_module(f"trivet_deploy.cli.{module}"), attribute)

@@ -63,7 +63,7 @@ def target_at(address: Address, options: Options) -> Target:
             named = [
                 each
                 for each in plan.servers
-                if address.port in (each.port, plan.link_port(each)) and each.name in cluster.running
+                if address.port in (each.port, plan.link_port(each)) and each.name in cluster.running_names
             ]
             if named and plan.options.sentinel_tls:
                 return _target_in(cluster, named, options)

@@ -1,5 +1,6 @@
 """`trivet run`: servers that last as long as one command."""
 
+import sys
 from typing import Any, Final
 
 import click
@@ -8,9 +9,13 @@ from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.cli.fault import FaultOptions, fault_options
 from trivet_deploy.cli.server_options import ServerChoice, program_option, server_options
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.servers.foreground import run_in_foreground
 from trivet_deploy.testing.layout import DOWN_AFTER_MS, Layout
 from trivet_deploy.testing.lending import Lender, inherited_variables
+
+if sys.platform == "win32":
+    from trivet_deploy.cli.windows import run_in_foreground
+else:
+    from trivet_deploy.servers.foreground import run_in_foreground
 
 # The statuses of a shell for a command that it cannot run.
 _NOT_EXECUTABLE: Final = 126

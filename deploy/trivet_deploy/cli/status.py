@@ -56,7 +56,7 @@ def status(port: int | None, folder: Path | None, as_json: bool) -> None:
     """Show the roles and states of a cluster's servers. The exit status is 1 unless all are ok."""
     with errors_shown():
         cluster = find(port, folder)
-    rows = trio.run(gather, cluster.state.plan, cluster.running)
+    rows = trio.run(gather, cluster.state.plan, cluster.running, cluster.running_names)
     if as_json:
         document = {"folder": str(cluster.folder), "servers": [attrs.asdict(row) for row in rows]}
         click.echo(json.dumps(document, indent=2))

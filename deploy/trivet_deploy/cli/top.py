@@ -1,6 +1,7 @@
 """The command line of `trivet top`."""
 
 import signal
+import sys
 from typing import Any, Final
 
 import attrs
@@ -16,13 +17,17 @@ from trivet_deploy.admin.monitoring.report import findings_view
 from trivet_deploy.admin.monitoring.screen import Screen, problem_lines
 from trivet_deploy.admin.monitoring.views import View, failovers_view, terminal_table
 from trivet_deploy.admin.queries.connection import SERVER_ERRORS, describe
-from trivet_deploy.cli.keyboard import react_to_keys
 from trivet_deploy.cli.monitor_options import Target, choose_target, ignore_option, target_options
 from trivet_deploy.model.health import check
 from trivet_deploy.model.sample import FleetSample
 from trivet_deploy.signals import until_signal
 from trivet_deploy.tables import Terminal, print_table
 from trivet_wire.failures import unwrap_group
+
+if sys.platform == "win32":
+    from trivet_deploy.cli.windows import react_to_keys
+else:
+    from trivet_deploy.cli.keyboard import react_to_keys
 
 _COUNTING: Final = View("counting how often keys are used", ())
 
@@ -100,6 +105,8 @@ class _Top:
 
 
 async def _redraw_when_resized(live: Live) -> None:
-    with trio.open_signal_receiver(signal.SIGWINCH) as signals:
-        async for _ in signals:
-            live.refresh()
+    """Windows has no signal for that. There, the next update fits the new size."""
+    if sys.platform != "win32":
+        with trio.open_signal_receiver(signal.SIGWINCH) as signals:
+            async for _ in signals:
+                live.refresh()

@@ -4,7 +4,6 @@ Servers ignore SIGXFSZ, because Python does and their processes inherit that. So
 """
 
 import contextlib
-import resource
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.servers.control import Instance
@@ -28,4 +27,4 @@ def free(server: Instance) -> None:
     """End fill()."""
     if isinstance(server, ProcessId) and server.is_running():
         with contextlib.suppress(ProcessLookupError):
-            linux.limit_file_size(server.pid, resource.getrlimit(resource.RLIMIT_FSIZE)[0])
+            linux.limit_file_size(server.pid, None)

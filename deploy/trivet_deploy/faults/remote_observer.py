@@ -13,6 +13,7 @@ import threading
 from functools import partial
 
 from trivet_deploy.faults.exchanges import Exchange, Observer, Verdict
+from trivet_wire.host.sockets import AF_UNIX
 
 
 class RelaySide:
@@ -65,7 +66,7 @@ class OwnerSide:
 
     def __init__(self, sock: socket.socket, observer: Observer) -> None:
         sock.settimeout(None)
-        if sock.family != socket.AF_UNIX:
+        if sock.family != AF_UNIX:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._sock = sock
         self._observer = observer

@@ -20,7 +20,7 @@ import pytest
 
 from trivet_deploy.pytest_plugin.hints import FIRST_ENVIRONMENT as FIRST_ENVIRONMENT
 from trivet_deploy.pytest_plugin.hints import Hints as _Hints
-from trivet_deploy.pytest_plugin.servers import FIXTURES, OPTIONS, SIMULATED, fixtures_of, seed_count
+from trivet_deploy.pytest_plugin.servers import FIXTURES, IS_UNIX, OPTIONS, SIMULATED, fixtures_of, seed_count
 from trivet_deploy.pytest_plugin.servers import Servers as _Servers
 
 if TYPE_CHECKING:
@@ -164,6 +164,9 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
     if item.config.getoption("setuponly", False) or not (count := seed_count(item)):
         return None
     is_simulated = all(servers.server_of(item, name) == SIMULATED for name in servers.fixtures_for(item))
+    if is_simulated and servers.fixtures_for(item) and not IS_UNIX:
+        # The setup of the test says what to use instead. A search and a replay would only bury that line.
+        return None
     servers.seeds().run_all(item, nextitem, count, is_simulated, servers.timeout)
     return True
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 import contextlib
 import importlib
 import os
+import sys
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -41,6 +42,7 @@ OPTIONS = {
 }
 SIMULATED = "simulated"
 _EMBEDDED = "embedded"
+IS_UNIX = sys.platform != "win32"
 
 
 class Servers:
@@ -226,14 +228,15 @@ class Servers:
             return _absolute(server, self.config.invocation_params.dir)
         if test and test.get_closest_marker("trivet_seeds"):
             return SIMULATED
-        default = _EMBEDDED if self._is_fixed(name) else ""
+        default = _EMBEDDED if self._is_fixed(name) or not IS_UNIX else ""
         return _absolute(self.config.getini("trivet_server") or default, self.config.rootpath)
 
     def is_embedded(self, test: pytest.Item) -> bool:
         return any(self.server_of(test, name) == _EMBEDDED for name in self.fixtures_for(test))
 
     def needs_processes(self, test: pytest.Item) -> bool:
-        return any(self.server_of(test, name) not in (_EMBEDDED, SIMULATED) for name in fixtures_of(test))
+        servers = (self.server_of(test, name) for name in fixtures_of(test))
+        return IS_UNIX and any(each not in (_EMBEDDED, SIMULATED) for each in servers)
 
     def begin(self, test: pytest.Item) -> None:
         """Prepare the servers that a test names, and the running ones that it may get by request.getfixturevalue()."""
@@ -413,7 +416,10 @@ def seed_count(item: pytest.Item) -> int | None:
 def _new(name: str, arguments: Mapping[str, Any]) -> BreakableGroup:
     """Return the servers of a fixture, not started."""
     class_name, _ = FIXTURES[_fixture(name)]
-    servers: BreakableGroup = getattr(importlib.import_module("trivet_deploy"), class_name)(**arguments)
+    try:
+        servers: BreakableGroup = getattr(importlib.import_module("trivet_deploy"), class_name)(**arguments)
+    except importlib.import_module("trivet_deploy.errors").NeedsUnix as error:
+        raise pytest.fail.Exception(str(error), pytrace=False) from None
     return servers
 
 

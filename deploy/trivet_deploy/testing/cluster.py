@@ -18,7 +18,7 @@ from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.launcher.plan import ClusterPlan, NodePlan
 from trivet_deploy.testing.blocks import Block, block
 from trivet_deploy.testing.breakable import BreakableGroup
-from trivet_deploy.testing.group import ServerKind
+from trivet_deploy.testing.group import DEFAULT_SERVER, ServerKind
 from trivet_deploy.testing.servers import Node, Server, failing_as, first_problem
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.cluster_shards import parse_shards
@@ -47,7 +47,7 @@ class LocalCluster(BreakableGroup):
     settings       settings of redis.conf for all nodes, such as `{"maxmemory": "50mb"}`
     password       the password that clients need; `url` contains it
     server         "trivet" for a process for each server, "embedded", "simulated", or the name or path of
-                   redis-server or valkey-server
+                   redis-server or valkey-server. The default is "trivet", and on Windows "embedded".
     sync           replicate synchronously, so that no failover loses an acknowledged write
     seed           the seed of simulated servers, and of chaos()
     port           the port of the first node; the other nodes and then the sentinels take the next ones. By default,
@@ -63,7 +63,7 @@ class LocalCluster(BreakableGroup):
         *,
         settings: Mapping[str, str | int] | None = None,
         password: str = "",
-        server: ServerKind = "trivet",
+        server: ServerKind = DEFAULT_SERVER,
         sync: bool = False,
         seed: int | None = None,
         port: int | None = None,

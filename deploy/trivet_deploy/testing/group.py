@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 import attrs
 
-from trivet_deploy.errors import LocalServerError
+from trivet_deploy.errors import LocalServerError, require_unix
 from trivet_deploy.faults.links import Links
 from trivet_deploy.faults.rules import CLIENTS, Delays, LinkFaults
 from trivet_deploy.model import readiness
@@ -49,9 +49,11 @@ from trivet_deploy.testing.environment import Environment
 from trivet_deploy.testing.servers import Node, Server, failing_as, first_problem
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.config_text import config_lines, setting_lines
+from trivet_wire.process.portable import IS_WINDOWS
 
 # `trivet` for processes, `embedded`, `simulated`, the name or path of redis-server or valkey-server, or a back end.
 ServerKind = str | os.PathLike[str] | Backend
+DEFAULT_SERVER = "embedded" if IS_WINDOWS else TrivetBackend.name
 # A method that ends a fault, and its argument.
 Repair = tuple[Callable[[Any], None], object]
 _NodeOrPort = TypeVar("_NodeOrPort", bound=Node | int)
@@ -417,7 +419,7 @@ class ServerGroup(ABC):
             self._add_front(plan, proxy_on(ports[-1]))
 
     def _offer_tls(self) -> None:
-        relay, folder = self._relay_process("TLS"), self.environment.folder()
+        relay, folder = self._relay_process("TLS", "WSL or the container image"), self.environment.folder()
         try:
             make_certificates(folder, [LOOPBACK, "localhost"])
         except (NoCertificates, OSError) as error:
@@ -425,7 +427,8 @@ class ServerGroup(ABC):
         relay.accept_tls(folder / CERTIFICATE_FOLDER / CERTIFICATE, folder / CERTIFICATE_FOLDER / KEY)
         self.relays_proxy = True
 
-    def _relay_process(self, purpose: str) -> Links:
+    def _relay_process(self, purpose: str, instead: str = "the proxy, or WSL") -> Links:
+        require_unix(f"{purpose} in front of the servers", instead)
         if not isinstance(self._links, Links):
             raise LocalServerError(
                 f"{purpose} needs servers that are processes on this machine, and Linux or the address ::1. "
@@ -600,6 +603,7 @@ def _backend_of(server: ServerKind, seed: int | None) -> Backend:
 
         return EmbeddedBackend()
     if server == "simulated":
+        require_unix("the simulation, in which seeds run,", "chaos() on embedded servers, or WSL")
         # This imports the node and the sentinel, which takes half a second.
         from trivet_deploy.testing.in_process.simulated.runner import SimulatedBackend  # noqa: PLC0415
 

@@ -12,6 +12,7 @@ from trivet_deploy.servers.backends.trivet import TrivetBackend
 from trivet_deploy.servers.launcher.plan import proxy_obstacle, sync_obstacle
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.cluster import LocalCluster
+from trivet_deploy.testing.group import DEFAULT_SERVER
 from trivet_deploy.testing.standalone import LocalSentinels, LocalServer
 
 DOWN_AFTER_MS: Final = 1000
@@ -25,7 +26,7 @@ class Layout:
     """The fields mean the same as the arguments of `LocalCluster` and `LocalSentinels`."""
 
     shape: Shape = ONE_NODE
-    server: str = TrivetBackend.name
+    server: str = DEFAULT_SERVER
     proxy: bool = False
     sync: bool = False
     password: str = attrs.field(default="", repr=False)
@@ -50,7 +51,7 @@ class Layout:
 
     @property
     def is_trivet(self) -> bool:
-        return self.server == TrivetBackend.name
+        return self.server in (TrivetBackend.name, DEFAULT_SERVER)
 
     def group(self, backend: Backend | None = None) -> BreakableGroup:
         """Return servers that have not started. `backend` runs them in place of `server`. Raises LocalServerError."""

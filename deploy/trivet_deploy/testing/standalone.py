@@ -18,7 +18,7 @@ from trivet_deploy.model.settings import Shape
 from trivet_deploy.servers.launcher.plan import PRIMARY_NAME
 from trivet_deploy.testing.blocks import Block, block
 from trivet_deploy.testing.breakable import BreakableGroup
-from trivet_deploy.testing.group import ServerKind
+from trivet_deploy.testing.group import DEFAULT_SERVER, ServerKind
 from trivet_deploy.testing.servers import Node, Server, failing_as, first_problem
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
@@ -40,7 +40,7 @@ class LocalServer(BreakableGroup):
         *,
         settings: Mapping[str, str | int] | None = None,
         password: str = "",
-        server: ServerKind = "trivet",
+        server: ServerKind = DEFAULT_SERVER,
         seed: int | None = None,
         port: int | None = None,
         down_after_ms: int = 1000,
@@ -82,7 +82,7 @@ class LocalSentinels(BreakableGroup):
         *,
         settings: Mapping[str, str | int] | None = None,
         password: str = "",
-        server: ServerKind = "trivet",
+        server: ServerKind = DEFAULT_SERVER,
         sync: bool = False,
         seed: int | None = None,
         port: int | None = None,

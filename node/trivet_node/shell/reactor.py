@@ -48,7 +48,7 @@ from trivet_wire.addresses import host_and_port
 from trivet_wire.bookmarks import BUSY, encode_bookmark
 from trivet_wire.host.acceptor import Acceptor
 from trivet_wire.host.host import Host
-from trivet_wire.host.sockets import BROKEN, READABLE, WRITABLE
+from trivet_wire.host.sockets import AF_UNIX, BROKEN, READABLE, WRITABLE
 from trivet_wire.host.tls import HandshakeError, TlsListener
 
 # While other tasks may have work: how long a burst waits for the next requests, and for how long bursts go on.
@@ -167,7 +167,7 @@ class Reactor(SocketControl):
         """Close all sockets."""
         for acceptor in self._listeners.values():
             listener = acceptor.listener
-            if listener.family == socket.AF_UNIX:
+            if listener.family == AF_UNIX:
                 with contextlib.suppress(OSError):
                     self._host.disk.delete(Path(listener.getsockname()))
             listener.close()
@@ -413,7 +413,7 @@ class Reactor(SocketControl):
 
     def enable_nagle(self, client: Client) -> None:
         entry = self._sockets.get(client.fd)
-        if entry is not None and entry.sock.family != socket.AF_UNIX:
+        if entry is not None and entry.sock.family != AF_UNIX:
             entry.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 0)
 
     def _flush_earlier_replies(self, busy: Client) -> None:
@@ -601,7 +601,7 @@ class Reactor(SocketControl):
     def _send(self, entry: ClientSocket, data: bytes | list[bytes | memoryview]) -> int:
         """Return the number of bytes that the kernel accepted, or -1 if the connection is closed."""
         try:
-            sent = entry.sock.send(data) if isinstance(data, bytes) else entry.sock.sendmsg(data)
+            sent = entry.sock.send(data) if isinstance(data, bytes) else entry.sock.sendmsg(data)  # type: ignore[attr-defined, unused-ignore]
         except BlockingIOError:
             return 0
         except OSError:

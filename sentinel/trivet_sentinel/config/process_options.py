@@ -13,7 +13,6 @@ from trivet_wire.addresses import Address, fits_in_address
 from trivet_wire.host.disk import Disk
 from trivet_wire.host.tls import TlsSettings
 from trivet_wire.newer_options import FIXED_OPTIONS, OLDER_NAMES, refusal
-from trivet_wire.process.log import LEVEL_NAMES
 
 WRONG_ARITY: Final = "Bad directive or wrong number of arguments"
 _SUPERVISORS: Final = ("no", "upstart", "systemd", "auto")
@@ -124,7 +123,7 @@ def _one_of(*choices: str) -> Callable[[str], str]:
     return parse
 
 
-log_level: Final = _one_of(*LEVEL_NAMES)
+log_level: Final = _one_of("debug", "verbose", "notice", "warning", "nothing")
 
 
 def _permissions(text: str) -> int:

@@ -17,7 +17,7 @@ from trivet_wire import errors
 from trivet_wire.addresses import Address, is_loopback
 from trivet_wire.failures import unwrap_group
 from trivet_wire.host.host import Host
-from trivet_wire.host.sockets import set_keepalive
+from trivet_wire.host.sockets import AF_UNIX, set_keepalive
 from trivet_wire.host.streams import Stream
 from trivet_wire.host.tasks import CancelScope, Event
 from trivet_wire.requests import ProtocolError, RequestParser
@@ -70,12 +70,12 @@ class Clients:
         """Return the error for a new connection, empty if it is accepted."""
         if len(self._sockets) >= self._config.max_clients:
             return errors.TOO_MANY_CLIENTS
-        if not self._config.protected_mode or self._server.users.needs_login() or stream.sock.family == socket.AF_UNIX:
+        if not self._config.protected_mode or self._server.users.needs_login() or stream.sock.family == AF_UNIX:
             return b""
         return b"" if is_loopback(stream.sock.getpeername()[0]) else errors.PROTECTED_MODE
 
     async def _serve(self, stream: Stream) -> None:
-        if stream.sock.family == socket.AF_UNIX:
+        if stream.sock.family == AF_UNIX:
             # As in Redis: the client's end has no address.
             address = local_address = f"{stream.sock.getsockname()}:0"
         else:

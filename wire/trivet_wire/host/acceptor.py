@@ -4,7 +4,7 @@ import contextlib
 import socket
 from typing import Any, Final, final
 
-from trivet_wire.host.sockets import set_keepalive
+from trivet_wire.host.sockets import AF_UNIX, set_keepalive
 from trivet_wire.process import linux, quick
 
 _UNKNOWN: Final = -1
@@ -22,7 +22,7 @@ class Acceptor:
         listener.setblocking(False)
         self.listener: socket.socket = listener
         self.family: int = int(listener.family)
-        self._is_tcp: bool = listener.family != socket.AF_UNIX
+        self._is_tcp: bool = listener.family != AF_UNIX
         # Not a listener with TLS, nor a simulated one.
         self._is_plain: bool = type(listener) is socket.socket and not linux.IS_PORTABLE
         # The keepalive interval of the listener, and that of all connections in its backlog.

@@ -1,7 +1,6 @@
 """The files of the operating system."""
 
 import contextlib
-import fcntl
 import glob
 import os
 import stat
@@ -12,7 +11,7 @@ from pathlib import Path
 from typing import BinaryIO, Final, cast
 
 from trivet_wire.host.disk import Disk, Space, temporary_path
-from trivet_wire.process import linux
+from trivet_wire.process import linux, portable
 from trivet_wire.process.imports import enter_data_directory
 
 _NEW_FILE_MODE: Final = 0o644
@@ -107,7 +106,7 @@ class SystemDisk(Disk):
 
     def lock(self, file: BinaryIO) -> None:
         """A new program (exec) does not inherit the lock. A forked child does, so it must close its inherited files."""
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        portable.lock_file(file.fileno(), waits=False)
 
     def claim_shared(self, path: Path) -> bool:
         """The claim is a shared lock on one byte of the directory, chosen by the file's name. Only Linux has those."""

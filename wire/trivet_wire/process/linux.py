@@ -20,11 +20,9 @@ Each child process of a node imports this module, so large modules are imported 
 import contextlib
 import ctypes
 import errno
-import fcntl
 import mmap
 import os
 import re
-import resource
 import select
 import signal
 import socket
@@ -33,29 +31,35 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import Any, BinaryIO, Final
 
 # TRIVET_PORTABLE=1 forces the fallbacks, to try them on Linux.
 IS_PORTABLE: Final = sys.platform != "linux" or os.environ.get("TRIVET_PORTABLE") == "1"
 
-# The clock that also runs while the machine is suspended. On macOS, the monotonic one does.
-BOOT_CLOCK: Final = time.CLOCK_MONOTONIC if IS_PORTABLE else time.CLOCK_BOOTTIME
-# For getrusage(): the calling thread.
-THREAD_USAGE: Final = resource.RUSAGE_SELF if IS_PORTABLE else resource.RUSAGE_THREAD
-# For open(): only keep the file from being freed.
-HOLD_FILE: Final = os.O_RDONLY | os.O_NONBLOCK if IS_PORTABLE else os.O_PATH
+# On Windows, only the tools and embedded servers import this module, and they need none of these.
+if sys.platform != "win32":
+    import fcntl
+    import resource
+
+    # The clock that also runs while the machine is suspended. On macOS, the monotonic one does.
+    BOOT_CLOCK: Final[int] = getattr(time, "CLOCK_MONOTONIC" if IS_PORTABLE else "CLOCK_BOOTTIME")
+    # For getrusage(): the calling thread.
+    THREAD_USAGE: Final[int] = getattr(resource, "RUSAGE_SELF" if IS_PORTABLE else "RUSAGE_THREAD")
+    # For open(): only keep the file from being freed.
+    HOLD_FILE: Final[int] = getattr(os, "O_NONBLOCK" if IS_PORTABLE else "O_PATH") | os.O_RDONLY
+    # The C library of this process. Each object of this class belongs to a cycle, so there is only one.
+    _LIBC: Final = ctypes.CDLL(None, use_errno=True)
+    # The same, for calls so short that other threads need not run meanwhile.
+    _QUICK_LIBC: Final = ctypes.PyDLL(None)
+
 # The TCP option for the idle seconds before the first keepalive probe.
-KEEPALIVE_IDLE: Final[int] = getattr(socket, "TCP_KEEPALIVE", None) or socket.TCP_KEEPIDLE
+KEEPALIVE_IDLE: Final[int] = getattr(socket, "TCP_KEEPALIVE", None) or vars(socket)["TCP_KEEPIDLE"]
 # With this event, epoll reports a descriptor only once.
 REPORT_ONCE: Final[int] = getattr(select, "EPOLLONESHOT", 0)
 # Only for commands that run inside a container, which has Linux on every host.
 CONTAINER_PROC: Final = "/proc"
 
 _SYNC_FILE_RANGE_WRITE: Final = 2
-# The C library of this process. Each object of this class belongs to a cycle, so there is only one.
-_LIBC: Final = ctypes.CDLL(None, use_errno=True)
-# The same, for calls so short that other threads need not run meanwhile.
-_QUICK_LIBC: Final = ctypes.PyDLL(None)
 HAS_GLIBC: Final = not IS_PORTABLE and hasattr(_QUICK_LIBC, "malloc_trim")
 
 _MFD_CLOEXEC: Final = 1
@@ -79,8 +83,10 @@ def _require_linux() -> None:
 # Sockets and files.
 
 
-def open_epoll() -> "select.epoll | None":
-    return None if IS_PORTABLE else select.epoll()
+def open_epoll() -> Any:
+    if IS_PORTABLE:
+        return None
+    return select.epoll()
 
 
 def default_gateway() -> str:
@@ -102,7 +108,10 @@ def mount_points() -> set[str]:
 
 def sync_data(fd: int) -> None:
     """Write the contents of a file to disk. Raises OSError."""
-    (os.fsync if IS_PORTABLE else os.fdatasync)(fd)
+    if IS_PORTABLE:
+        os.fsync(fd)
+    else:
+        os.fdatasync(fd)
 
 
 def begin_writeback(fd: int, size_bytes: int) -> bool:
@@ -230,7 +239,7 @@ def has_children() -> bool:
     """Return whether this process has child processes. Raises OSError on other systems."""
     _require_linux()
     try:
-        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)  # type: ignore[attr-defined, unused-ignore]
     except ChildProcessError:
         return False
     return True
@@ -250,7 +259,7 @@ def cpu_time_ns(pid: int) -> int:
 def set_affinity(pid: int, processors: set[int]) -> None:
     """Raises OSError."""
     _require_linux()
-    os.sched_setaffinity(pid, processors)
+    os.sched_setaffinity(pid, processors)  # type: ignore[attr-defined, unused-ignore]
 
 
 def usable_processors() -> float:
@@ -290,10 +299,12 @@ def oom_score_file(pid: int = 0) -> Path:
     return Path(f"/proc/{pid or 'self'}/oom_score_adj")
 
 
-def limit_file_size(pid: int, limit_bytes: int) -> bool:
-    """Let a process write no file beyond this size; -1 ends that. Return whether the system can do so."""
+def limit_file_size(pid: int, limit_bytes: int | None) -> bool:
+    """Let a process write no file beyond this size, or with None our own limit. Return whether the system can."""
     if IS_PORTABLE:
         return False
+    if limit_bytes is None:
+        limit_bytes, _ = resource.getrlimit(resource.RLIMIT_FSIZE)
     _, highest = resource.prlimit(pid, resource.RLIMIT_FSIZE)
     resource.prlimit(pid, resource.RLIMIT_FSIZE, (limit_bytes, highest))
     return True

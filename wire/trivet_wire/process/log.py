@@ -20,8 +20,6 @@ LEVELS: Final = {
     "notice": ("*", logging.INFO),
     "warning": ("#", logging.WARNING),
 }
-# The values of `loglevel`.
-LEVEL_NAMES: Final = (*LEVELS, "nothing")
 _MARKS: Final = {number: mark for mark, number in LEVELS.values()}
 
 _SYSLOG_PRIORITIES: Final = {
@@ -104,7 +102,7 @@ def log_to_syslog_as_well(ident: str, facility: str) -> None:
 
 
 def set_level(loglevel: str) -> None:
-    """Log lines of `loglevel` and above: one of LEVEL_NAMES."""
+    """Log lines of `loglevel` and above: one of LEVELS, or "nothing"."""
     _logger.setLevel(logging.CRITICAL if loglevel == "nothing" else LEVELS[loglevel][1])
 
 

@@ -13,8 +13,10 @@ Each client imports this module, so it must stay small.
 import errno
 import importlib.machinery
 import importlib.util
+import math
 import os
 import select
+import selectors
 import socket
 import struct
 import sys
@@ -42,6 +44,15 @@ def unpatched(name: str) -> ModuleType:
     module = importlib.util.module_from_spec(spec)
     importlib.machinery.BuiltinImporter.exec_module(module)
     return module
+
+
+def alarm_pair() -> tuple[socket.socket, socket.socket]:
+    """Return two sockets. A byte that the second one sends wakes a reader of the first at once."""
+    alarm, sender = socket.socketpair()
+    if IS_WINDOWS:
+        # The pair is a TCP connection, on which a byte would wait for the delayed acknowledgment of the one before.
+        sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return alarm, sender
 
 
 _time: Final = unpatched("time")
@@ -78,6 +89,16 @@ if sys.platform == "win32":
             writable += found[1]
         return readable, writable
 
+    class _Selector(selectors.SelectSelector):
+        def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+            keys, kinds = self.get_map(), (selectors.EVENT_READ, selectors.EVENT_WRITE)
+            readers, writers = ([key.fd for key in keys.values() if key.events & kind] for kind in kinds)
+            found = select_sockets(readers, writers, math.inf if timeout is None else max(timeout, 0))
+            return [(keys[fd], kind) for kind, ready in zip(kinds, found, strict=True) for fd in ready]
+
+    def new_selector() -> selectors.BaseSelector:
+        return _Selector()
+
     def is_readable(fd: int, timeout_s: float = 0) -> bool:
         return bool(select.select([fd], [], [], timeout_s)[0])
 
@@ -112,6 +133,10 @@ else:
     def select_sockets(readers: Sequence[int], writers: Sequence[int], timeout_s: float) -> tuple[list[int], list[int]]:
         """Return the connected or listening sockets that are ready. It can return early. Raises OSError."""
         return select.select(readers, writers, [], timeout_s)[:2]
+
+    def new_selector() -> selectors.BaseSelector:
+        """Return a selector for any number of sockets. It can report reading and writing separately."""
+        return selectors.DefaultSelector()
 
     def is_readable(fd: int, timeout_s: float = 0) -> bool:
         poll = select.poll()

@@ -15,11 +15,10 @@ _HIDDEN: Final = "(redacted)"
 
 def show_title(title: str) -> None:
     """Set the title of this process on Linux. Keep its short name, by which `pkill -x` and port_holders.py find it."""
-    if linux.IS_PORTABLE:
-        return
-    name = getthreadtitle()
-    setproctitle(title)
-    setthreadtitle(name)
+    if not linux.IS_PORTABLE:
+        name = getthreadtitle()
+        setproctitle(title)
+        setthreadtitle(name)
 
 
 def listen_address(bind: Sequence[str], port: int, unix_socket: str) -> str:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import attrs
 
-from trivet_deploy.errors import LocalServerError
+from trivet_deploy.errors import LocalServerError, require_unix
 from trivet_deploy.servers.control import Instance
 from trivet_deploy.servers.supervisor.owner import supervisor
 from trivet_deploy.servers.supervisor.processes import ProcessId, kill_all
@@ -74,6 +74,7 @@ class ProcessBackend(Backend):
     """Runs each server as a process of the supervisor."""
 
     def __init__(self) -> None:
+        require_unix("a server in a process of its own", "the embedded servers, which are the default there")
         self._processes: list[ProcessId] = []
 
     @abstractmethod

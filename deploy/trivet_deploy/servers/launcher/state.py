@@ -1,6 +1,5 @@
 """The state file in a cluster's folder: the plan, the processes, and whether the cluster has been formed."""
 
-import fcntl
 import json
 import os
 import shlex
@@ -14,6 +13,7 @@ import attrs
 from trivet_deploy.servers.launcher import renames
 from trivet_deploy.servers.launcher.plan import ClusterPlan, Options, plan_from_document
 from trivet_deploy.servers.supervisor.processes import ProcessId
+from trivet_wire.process import portable
 from trivet_wire.process.files import replace_file, temporary_path
 
 _FILE_NAME = "cluster.json"
@@ -51,7 +51,7 @@ def locked(folder: Path) -> Iterator[None]:
     """Keep other commands from changing the cluster in `folder` during the block. Raises OSError."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        portable.lock_file(descriptor, waits=True)
         yield
     finally:
         os.close(descriptor)

@@ -53,15 +53,19 @@ class ServerStatus:
     set_aside: Sequence[str] = ()
 
 
-async def gather(plan: ClusterPlan, running: dict[str, ProcessId]) -> list[ServerStatus]:
+async def gather(
+    plan: ClusterPlan, running: dict[str, ProcessId], embedded: Collection[str] = ()
+) -> list[ServerStatus]:
     """Return the status of every server, as it answers on its port, and of removed nodes that still run.
 
     `running` are the processes that the launcher has started. Other processes can also hold the ports.
+    `embedded` names running servers that need not have a process of their own.
     """
     kinds = ((*plan.nodes, *plan.added), plan.sentinels, plan.proxies)
     members = [server for kind in kinds for server in kind]
+    own = {*running, *embedded}
     # The search blocks, so it must end before the timeout of any request begins.
-    others = [server for server in members if server.name not in running and plan.is_own_host(server.address.host)]
+    others = [server for server in members if server.name not in own and plan.is_own_host(server.address.host)]
     holders = {server.name: holder for server in others if (holder := holder_of(server.port))}
     processes = running | {name: identify(holder.pid) for name, holder in holders.items()}
     paused = {name for name, process in processes.items() if process.is_paused()}
@@ -79,7 +83,7 @@ async def gather(plan: ClusterPlan, running: dict[str, ProcessId]) -> list[Serve
             return _described(row, sample)
         if name in holders:
             return attrs.evolve(row, pid=None, state=f"its port is in use by {holders[name]}")
-        return attrs.evolve(row, state=f"does not answer: {sample.error}") if name in running else row
+        return attrs.evolve(row, state=f"does not answer: {sample.error}") if name in own else row
 
     removed = [node for node in plan.removed if node.name in running]
     return [

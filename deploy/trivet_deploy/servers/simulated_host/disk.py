@@ -88,7 +88,8 @@ class Storage:
         return self.find_parts(path.parts)
 
     def find_parts(self, parts: tuple[str, ...]) -> _Contents | _Directory | None:
-        found: _Contents | _Directory | None = self._home if parts[:2] == HOME.parts else None
+        # The first part is the root. On Windows, it can name any drive.
+        found: _Contents | _Directory | None = self._home if parts[1:2] == (HOME.name,) else None
         for name in parts[2:]:
             found = found.entries.get(name) if isinstance(found, _Directory) else None
         return found

@@ -1,12 +1,14 @@
 """A simulated job. It does all its work at one moment, some time after the end of its input."""
 
 import io
-import signal
 from collections.abc import Callable
-from typing import BinaryIO
+from typing import BinaryIO, Final
 
 from trivet_deploy.servers.simulated_host.tasks import Cancelled, Event, Tasks
 from trivet_wire.host.jobs import JobFailed
+
+# A simulated machine has Linux, also on Windows.
+_SIGKILL: Final = 9
 
 
 class SimulatedJob:
@@ -69,7 +71,7 @@ class SimulatedJob:
 
     def kill(self) -> None:
         if not self._ended.is_set():
-            self._failure = JobFailed(f"terminated by signal {signal.SIGKILL}", signal.SIGKILL)
+            self._failure = JobFailed(f"terminated by signal {_SIGKILL}", _SIGKILL)
             self._ended.set()
 
     def memory_bytes(self) -> int:

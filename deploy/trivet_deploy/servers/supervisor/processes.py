@@ -37,7 +37,6 @@ _WAIT_INTERVAL_S = 0.002
 # A process can be watched for days.
 _WATCH_INTERVAL_S = 0.2
 _WATCH_INTERVAL_PER_PROCESS_S = 0.02
-_TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 
 @attrs.frozen
@@ -133,7 +132,7 @@ def _inspect(pid: int) -> tuple[str, int] | None:
     if _origin_s() != origin_s:
         # The clock has been set meanwhile.
         return _inspect(pid)
-    return status, round((started_s - origin_s) * _TICKS_PER_S)
+    return status, round((started_s - origin_s) * os.sysconf("SC_CLK_TCK"))
 
 
 def _started_s(process: psutil.Process) -> float:
@@ -167,7 +166,7 @@ def how_it_ended(pid: int) -> str:
 def age_s(process: ProcessId) -> float:
     # Linux reports the time of its boot in whole seconds only.
     now_s = linux.uptime_s() or time.time() - _origin_s()
-    return now_s - process.start_ticks / _TICKS_PER_S
+    return now_s - process.start_ticks / os.sysconf("SC_CLK_TCK")
 
 
 class Answer(Enum):

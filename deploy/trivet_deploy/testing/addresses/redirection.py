@@ -23,6 +23,7 @@ import sys
 from collections.abc import Collection, Mapping
 from typing import Any
 
+_IS_WINDOWS = sys.platform == "win32"
 _LOOPBACK = "127.0.0.1"
 _OWN_NAMES = ("localhost", "localhost.", _LOOPBACK, "::1", "::ffff:127.0.0.1", "0.0.0.0", "::", "ip6-localhost", "")
 _VARIABLE = "TRIVET_REDIRECTIONS"
@@ -116,14 +117,36 @@ def _use(ports: Mapping[tuple[str, int], int]) -> None:
     with contextlib.suppress(ImportError):
         loop = importlib.import_module("uvloop").Loop
         loop.create_connection = _creating(loop.create_connection)
+    if _IS_WINDOWS:
+        # The default loop of asyncio connects with ConnectEx(), which passes neither `socket` nor the audit hook.
+        proactor = importlib.import_module("asyncio").IocpProactor
+        proactor.connect = _connecting_overlapped(proactor.connect)
     sys.addaudithook(_audit)
 
 
 def _connecting(original: Any) -> Any:
     def connect(sock: socket.socket, address: Any) -> Any:
-        return original(sock, redirected(address) if sock.type == socket.SOCK_STREAM else address)
+        return original(sock, _target_for(sock, address))
 
     return connect
+
+
+def _connecting_overlapped(original: Any) -> Any:
+    def connect(proactor: Any, sock: socket.socket, address: Any) -> Any:
+        target = _target_for(sock, address)
+        # The length of the address tells ConnectEx() its family.
+        return original(proactor, sock, (*target[:2], *address[2:]))
+
+    return connect
+
+
+def _target_for(sock: _socket.socket, address: Any) -> Any:
+    target = redirected(address) if sock.type == socket.SOCK_STREAM else address
+    if _IS_WINDOWS and target is not address and sock.family == socket.AF_INET6:
+        # By default, such a socket reaches no address of IPv4 there.
+        with contextlib.suppress(OSError):
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+    return target
 
 
 def _resolving(original: Any) -> Any:
@@ -173,7 +196,7 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
 
 def _connect_first(sock: _socket.socket, address: Any) -> None:
     """The caller's own attempt then ends with EISCONN, which gevent and eventlet take for success."""
-    if sock.type != socket.SOCK_STREAM or (target := redirected(address))[:2] == address[:2]:
+    if sock.type != socket.SOCK_STREAM or (target := _target_for(sock, address))[:2] == address[:2]:
         return
     with contextlib.suppress(OSError):
         _socket.socket.getpeername(sock)
@@ -190,6 +213,9 @@ def _check_command(command: Any, environment: Mapping[Any, Any] | None) -> None:
     """Refuse a program that would reach another server than the test's."""
     words = list(map(_text, command)) if isinstance(command, (list, tuple)) else [_text(command)]
     text = " ".join(words)
+    if _IS_WINDOWS:
+        # There, a command is one line, such as `"C:\Program Files\Redis\redis-cli.exe" ping`.
+        text = re.sub(r'(?i)^"[^"]*/|\.exe\b|"', "", text.replace("\\", "/"))
     is_tool = re.search(_TOOL, text) and not re.search(r"\b(which|whereis|type|command -v)\s", text)
     has_address = re.search(r"\s(-p|-u|-s|-v|--version|--help|--cluster)(\s|$)", text)
     is_python = re.match(_PYTHON, text) and not any(name in text for name in _HELPERS)
@@ -208,9 +234,14 @@ def _inherits(environment: Mapping[Any, Any] | None) -> bool:
 
 def _may_listen(host: str, port: int) -> bool:
     """Find out without a connection."""
-    if host == "localhost":
-        with contextlib.closing(_socket.socket()) as probe, contextlib.suppress(OSError):
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            probe.bind((_LOOPBACK, port))
-            return False
-    return True
+    if host != "localhost":
+        return True
+    # can_listen() of network.py explains what differs on Windows.
+    for address in (_LOOPBACK, "") if _IS_WINDOWS else (_LOOPBACK,):
+        with contextlib.closing(_socket.socket()) as probe:
+            try:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not _IS_WINDOWS)
+                probe.bind((address, port))
+            except OSError:
+                return True
+    return False

@@ -161,11 +161,11 @@ class InProcessBackend(Backend, Environment):
         return HOME
 
     def write(self, path: Path, text: str) -> None:
-        self._storages.setdefault(path.parent, Storage()).put(str(path.relative_to(HOME)), text.encode())
+        self._storages.setdefault(path.parent, Storage()).put(path.relative_to(HOME).as_posix(), text.encode())
 
     def read(self, path: Path) -> str:
         files = self.runner.call(self._storages[path.parent].files)
-        return files[str(path.relative_to(HOME))].decode(errors="replace")
+        return files[path.relative_to(HOME).as_posix()].decode(errors="replace")
 
     def uninterrupted(self) -> contextlib.AbstractContextManager[object]:
         return contextlib.nullcontext()

@@ -6,7 +6,6 @@ Only code inside the world may call these, except for ClientSockets.ready().
 import contextlib
 import selectors
 import socket
-import struct
 from collections.abc import Callable
 from functools import partial
 from typing import Final
@@ -17,10 +16,10 @@ from trivet_deploy.faults.tap import Tap
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.simulated_host.sockets import Socket
 from trivet_deploy.testing.in_process.loopback import InProcessLinks, Loopback, LoopbackInterface
-from trivet_wire.host.sockets import WRITABLE
+from trivet_wire.host.sockets import RESET_ON_CLOSE, WRITABLE
+from trivet_wire.process import portable
 
 _RECEIVE_BYTES: Final = 256 * 1024
-_RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 
 
 class ClientSockets:
@@ -28,7 +27,7 @@ class ClientSockets:
 
     def __init__(self, loopback: Loopback) -> None:
         self.loopback = loopback
-        self._selector = selectors.DefaultSelector()
+        self._selector = portable.new_selector()
         # For each socket: the number that gives it its turn, and its events.
         self._watched: dict[socket.socket, tuple[int, int]] = {}
         self._added = 0
@@ -169,6 +168,6 @@ class ClientConnection:
         self._watch(0, self._move)
         if resets:
             with contextlib.suppress(OSError):
-                self._near.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+                self._near.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
         self._near.close()
         self._far.close()

@@ -21,13 +21,14 @@ from trivet_node.shell.process import NodeProcess
 from trivet_wire.host.disk import Disk
 from trivet_wire.host.jobs import Program
 from trivet_wire.host.sockets import ListenError, Poller
+from trivet_wire.process.portable import IS_WINDOWS
 from trivet_wire.units import US_PER_S
 
 # For so long a long command or job waits between two parts of its work. Then other threads get the interpreter, too.
 PAUSE_S: Final = 0.001
 # A script reports a step after each thousand instructions.
 _STEPS_PER_PAUSE: Final = 8
-_WAY_OUT: Final = "use server='trivet'"
+_WAY_OUT: Final = "use WSL or the container image" if IS_WINDOWS else "use server='trivet'"
 
 
 class GroupOwner(Owner, Protocol):

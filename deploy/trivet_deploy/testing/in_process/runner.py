@@ -1,6 +1,5 @@
 """A world of servers inside this process, and the way into it. All groups of one form share a runner."""
 
-import os
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
@@ -12,6 +11,7 @@ from trivet_deploy.servers.simulated_host.process import SimulatedHost
 from trivet_deploy.testing.ending import Ending
 from trivet_deploy.testing.in_process.clients import ClientSockets
 from trivet_deploy.testing.in_process.loopback import Loopback, LoopbackInterface
+from trivet_wire.process import portable
 from trivet_wire.units import MS_PER_S
 
 T = TypeVar("T")
@@ -19,7 +19,7 @@ T = TypeVar("T")
 # Nodes share `PROGRESS`, so only one world of this process runs at a time.
 RUNNING: Final = threading.RLock()
 # The child of a fork() gets no world in the middle of its work.
-os.register_at_fork(before=RUNNING.acquire, after_in_parent=RUNNING.release, after_in_child=RUNNING.release)
+portable.register_at_fork(before=RUNNING.acquire, after_in_parent=RUNNING.release, after_in_child=RUNNING.release)
 _PEEKS_PER_SLEEP: Final = 32
 _PEEK_SLEEP_S: Final = 0.001
 

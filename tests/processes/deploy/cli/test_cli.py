@@ -96,7 +96,7 @@ def test_windows_is_refused_with_a_sentence(
 ) -> None:
     monkeypatch.setattr("sys.platform", "win32")
     assert main(["up"]) == 1
-    assert "Trivet needs Linux or macOS" in capsys.readouterr().err
+    assert "`trivet up` needs Linux or macOS. On Windows, use `trivet run`" in capsys.readouterr().err
 
 
 def test_the_version_says_if_checksums_are_slow() -> None:

@@ -7,6 +7,7 @@ only sends requests, with functions that no patch reaches, and tells the helper 
 store           `trivet_deploy.embedded()`: one node for a script or a notebook
 backend         the back end of a group: each method is a request to the helper
 helper          starts the helper and sends it requests; what happens at a fork() and at the exit
+system          how the helper starts and gets its channels, on Unix and on Windows
 time_of_day     reads the owner's clock for the helper, with freezegun and time-machine
 clock_mocks     notices when a test mocks that clock
 messages        what the two processes send each other

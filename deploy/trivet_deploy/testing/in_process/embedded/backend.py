@@ -4,7 +4,6 @@ Paths travel as text, because pyfakefs replaces their classes.
 """
 
 import contextlib
-import posix
 import socket
 import time
 from collections.abc import Callable, Iterable, Sequence
@@ -23,7 +22,7 @@ from trivet_deploy.servers.control import Instance
 from trivet_deploy.servers.simulated_host.disk import HOME
 from trivet_deploy.testing.environment import Aspect, Environment
 from trivet_deploy.testing.in_process.answers import Answers
-from trivet_deploy.testing.in_process.embedded import originals
+from trivet_deploy.testing.in_process.embedded import originals, system
 from trivet_deploy.testing.in_process.embedded.helper import Helper
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, Reply
@@ -71,8 +70,8 @@ class _Process:
 
 
 def _umask() -> int:
-    mask = posix.umask(0o077)
-    posix.umask(mask)
+    mask = system.native.umask(0o077)
+    system.native.umask(mask)
     return mask
 
 

@@ -1,7 +1,6 @@
 """The owner's side of the helper process. The helper starts with the first group, and ends with its owner.
 
-It is no child of the owner, so that os.wait() does not wait for it. The module uses `posix` and `_socket`, because
-tests patch `os` and `socket`.
+The module uses `system.native` and `_socket`, because tests patch `os` and `socket`.
 """
 
 import _socket
@@ -9,20 +8,19 @@ import atexit
 import contextlib
 import itertools
 import os
-import posix
 import sys
 from collections.abc import Callable
 from typing import Any, ClassVar, Final
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.testing.in_process.embedded import messages, originals, time_of_day
+from trivet_deploy.testing.in_process.embedded import messages, originals, system, time_of_day
 from trivet_deploy.testing.in_process.embedded.clock_mocks import CLOCK_MOCKS
+from trivet_wire.process import portable
 
 _PROGRAM: Final = f"import sys; sys.path[:] = sys.argv[2:]; from {__package__}.process.main import main; main()"
 # A test may have changed these by the time when it starts servers.
 _EXECUTABLE: Final = sys.executable or ""
 _PATHS: Final = [os.path.abspath(each) for each in sys.path if isinstance(each, str)]
-_VARIABLES: Final = dict(posix.environ)
 _END_TIMEOUT_S: Final = 10.0
 
 
@@ -37,7 +35,7 @@ class Helper:
     def running(cls) -> "Helper":
         """Return the helper of this process, and start it if need be. It has the same user and group."""
         with cls._lock:
-            if not cls._all or cls._all[-1].has_ended() or cls._all[-1]._user != _user():
+            if not cls._all or cls._all[-1].has_ended() or cls._all[-1]._user != system.user():
                 cls._all.append(cls())
             return cls._all[-1]
 
@@ -63,30 +61,26 @@ class Helper:
         # What must be done before the helper ends, by group.
         self.at_exit: dict[int, Callable[[], None]] = {}
         command = _command()
-        self._owner, self._user = posix.getpid(), _user()
+        self._owner, self._user = system.native.getpid(), system.user()
         self._numbers = itertools.count()
         self._groups: set[int] = set()
         self._teller: tuple[time_of_day.Teller, _socket.socket] | None = None
         self._channels: set[_socket.socket] = set()
         self._idle: list[_socket.socket] = []
-        self._control, far = _pair()
         try:
-            _spawn(command, far)
+            self._control, self._pass_on = system.start_helper(command)
         except OSError as error:
-            self._control.close()
             raise LocalServerError(f"cannot start {command[0]} for the embedded servers: {error}") from error
-        finally:
-            far.close()
         atexit.register(id, _AfterAllHandlers(self._end))
 
     @property
     def is_inherited(self) -> bool:
-        return self._owner != posix.getpid()
+        return self._owner != system.native.getpid()
 
     def has_ended(self) -> bool:
         """The helper sends nothing on this socket, so only its end makes it readable."""
         try:
-            self._control.recv(1, _socket.MSG_DONTWAIT)
+            self._control.recv(1, messages.DONT_WAIT)
         except BlockingIOError:
             return False
         except OSError:
@@ -153,11 +147,10 @@ class Helper:
     def _new_channel(self) -> _socket.socket:
         if self.is_inherited:
             raise LocalServerError("these servers belong to the parent process; a child of fork() can only connect")
-        near, far = _pair()
+        near, far = system.socket_pair()
         self._channels.add(near)
-        rights = _socket.SOL_SOCKET, _socket.SCM_RIGHTS, far.fileno().to_bytes(4, sys.byteorder)
         try:
-            self._control.sendmsg([b"\0"], [rights], messages.NO_SIGNAL)
+            self._pass_on(far)
         except OSError:
             self.discard(near)
             raise _ended() from None
@@ -201,40 +194,16 @@ def _ended() -> LocalServerError:
     return LocalServerError("the process of the embedded servers has ended")
 
 
-def _user() -> tuple[int, int]:
-    return posix.geteuid(), posix.getegid()
-
-
 def _command() -> list[str]:
     """In a host such as uWSGI, or in a frozen application, sys.executable is not Python."""
     if flag := getattr(sys, "trivet_helper_flag", None):
         # freezing/rthooks/trivet_helper.py has set it.
-        return [_EXECUTABLE, flag, str(posix.getpid())]
-    name = f"bin/python{sys.version_info.major}.{sys.version_info.minor}"
-    known = [_EXECUTABLE] if "python" in _EXECUTABLE.rpartition("/")[2].lower() else []
-    for path in [*known, f"{sys.exec_prefix}/{name}", f"{sys.base_exec_prefix}/{name}"]:
-        if not getattr(sys, "frozen", False) and posix.access(path, posix.X_OK):
-            return [path, "-c", _PROGRAM, str(posix.getpid()), *_PATHS]
+        return [_EXECUTABLE, flag, str(system.native.getpid())]
+    known = [_EXECUTABLE] if "python" in _EXECUTABLE.rpartition(os.sep)[2].lower() else []
+    for path in [*known, *(f"{prefix}/{system.PYTHON}" for prefix in (sys.exec_prefix, sys.base_exec_prefix))]:
+        if not getattr(sys, "frozen", False) and system.native.access(path, system.native.X_OK):
+            return [path, "-c", _PROGRAM, str(system.native.getpid()), *_PATHS]
     raise LocalServerError("embedded servers run in a second Python process, and this program has no Python to start")
 
 
-def _pair() -> tuple[_socket.socket, _socket.socket]:
-    pair = _socket.socketpair()
-    for sock in pair:
-        # The owner may have set a default timeout.
-        sock.settimeout(None)
-    return pair
-
-
-def _spawn(command: list[str], control: _socket.socket) -> None:
-    files: list[tuple[Any, ...]] = [
-        (posix.POSIX_SPAWN_DUP2, control.fileno(), 0),
-        (posix.POSIX_SPAWN_OPEN, 1, "/dev/null", posix.O_WRONLY, 0),
-    ]
-    pid = posix.posix_spawn(command[0], command, _VARIABLES, file_actions=files)
-    # It forks at once. An event loop of the owner may have reaped it already.
-    with contextlib.suppress(ChildProcessError):
-        posix.waitpid(pid, 0)
-
-
-posix.register_at_fork(after_in_child=Helper.disown)
+portable.register_at_fork(after_in_child=Helper.disown)

@@ -1,6 +1,6 @@
 """What the owner and its helper send each other. All sockets are socket pairs, so no other process can take part.
 
-The owner passes each new channel through the helper's standard input. On a channel, it sends a request
+The owner passes each new channel through a control socket (system.py). On a channel, it sends a request
 `(group, method, arguments)`, and gets `(result, error)` before it sends the next. After the requests `clock` and
 `observe`, the channel serves only that purpose.
 
@@ -20,6 +20,8 @@ ANSWER: Final = Struct("=qqqq?")
 Reading = tuple[int, int, int, bool]
 # The owner may have restored the default of SIGPIPE.
 NO_SIGNAL: Final = getattr(_socket, "MSG_NOSIGNAL", 0)
+# Windows lacks this flag.
+DONT_WAIT: Final = getattr(_socket, "MSG_DONTWAIT", 0)
 _SIZE: Final = Struct("=Q")
 
 

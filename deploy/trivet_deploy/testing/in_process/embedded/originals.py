@@ -4,29 +4,22 @@ mock, freezegun, gevent and eventlet replace attributes of the modules in `sys.m
 modules in C. time-machine still moves their time of day, because it changes the C functions.
 """
 
-import importlib.machinery
-import importlib.util
-from types import ModuleType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-
-def _new_instance(name: str) -> ModuleType:
-    spec = importlib.machinery.BuiltinImporter.find_spec(name)
-    assert spec is not None
-    module = importlib.util.module_from_spec(spec)
-    importlib.machinery.BuiltinImporter.exec_module(module)
-    return module
-
+from trivet_wire.process import portable
 
 if TYPE_CHECKING:
     import _thread as thread
     import time
 else:
-    thread, time = _new_instance("_thread"), _new_instance("time")
+    thread, time = portable.unpatched("_thread"), portable.unpatched("time")
 
-__all__ = ["monotonic_us", "thread", "time"]
+__all__ = ["DAY_STEP_US", "monotonic_us", "thread", "time"]
+
+# The steps of the time of day: 16 ms on Windows before Python 3.13, and at most a microsecond elsewhere.
+DAY_STEP_US: Final = int(time.get_clock_info("time").resolution * 1e6)
 
 
 def monotonic_us() -> int:
     """The clock is the same in all processes."""
-    return time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000
+    return portable.monotonic_ns() // 1000

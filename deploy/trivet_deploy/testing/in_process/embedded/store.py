@@ -2,18 +2,18 @@
 
 import math
 import os
-import posix
 import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Self
 
-from trivet_deploy.errors import LocalServerError
+from trivet_deploy.errors import LocalServerError, require_unix
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.testing.in_process.embedded import originals
+from trivet_deploy.testing.in_process.embedded import originals, system
 from trivet_deploy.testing.in_process.embedded.backend import EmbeddedBackend
 from trivet_deploy.testing.in_process.embedded.messages import Unsaved, Whereabouts
 from trivet_deploy.testing.standalone import LocalServer
+from trivet_wire.process import portable
 
 
 class EmbeddedStore:
@@ -103,7 +103,7 @@ class _Open:
         cls.stores, cls.lock = [], originals.thread.RLock()
 
 
-posix.register_at_fork(after_in_child=_Open.forget)
+portable.register_at_fork(after_in_child=_Open.forget)
 
 
 def embedded(
@@ -159,8 +159,9 @@ def embedded(
 def _absolute(directory: str | os.PathLike[str]) -> str:
     if not isinstance(directory, str | os.PathLike) or directory == "":
         raise LocalServerError(f"name a directory, or none for a store in memory, not {directory!r}")
+    require_unix("a store with a directory", "a store in memory, WSL or the container image")
     path = os.path.expanduser(directory)
-    return path if path.startswith("/") else f"{posix.getcwd()}/{path}"
+    return path if path.startswith("/") else f"{system.native.getcwd()}/{path}"
 
 
 def _open_already(path: str | None, port: int | None, arguments: object) -> EmbeddedStore | None:

@@ -12,15 +12,17 @@ import contextlib
 import time
 from typing import Any, Final
 
-from trivet_deploy.testing.in_process.embedded import originals
+from trivet_deploy.testing.in_process.embedded import originals, system
 from trivet_deploy.testing.in_process.embedded.messages import ANSWER, NO_SIGNAL, QUESTION, Reading, receive_exactly
-from trivet_deploy.testing.in_process.embedded.originals import monotonic_us
+from trivet_deploy.testing.in_process.embedded.originals import DAY_STEP_US, monotonic_us
 from trivet_wire.units import US_PER_S
 
 # The garbage collector can run a finalizer that waits for a server on one of them. Then the other one answers.
 _THREADS: Final = 2
 # A clock that shows the same time after so long stands still.
 _PROBE_US: Final = 20
+# The time of the last reading, if the clock stood still.
+_LAST_STOP_US: Final[list[int]] = []
 # freezegun and time-machine can fail for a moment while another thread freezes or thaws time.
 _ATTEMPTS: Final = 100
 _RETRY_S: Final = 0.0002
@@ -45,7 +47,7 @@ class Teller:
     def close(self) -> None:
         """Wait for the threads, but not for ever: the caller can be a finalizer on one of them."""
         with contextlib.suppress(OSError):
-            self._channel.shutdown(_socket.SHUT_RDWR)
+            system.end_receiving(self._channel)
         for running in self._running:
             running.acquire(timeout=1)
 
@@ -62,9 +64,13 @@ class Teller:
 
 def read() -> Reading:
     before_us, day_us, after_us = monotonic_us(), _now_us(), monotonic_us()
-    while (is_same := _now_us() == day_us) and monotonic_us() < after_us + _PROBE_US:
+    # A clock with coarse steps seems to stand between them. Waiting for a step is slow, so do that once for each time.
+    probe_us = _PROBE_US if day_us in _LAST_STOP_US else _PROBE_US + 2 * DAY_STEP_US
+    while (is_same := _now_us() == day_us) and monotonic_us() < after_us + probe_us:
         pass
-    return before_us, day_us, after_us, is_same and _now_us() == day_us
+    stands = is_same and _now_us() == day_us
+    _LAST_STOP_US[:] = [day_us] if stands else []
+    return before_us, day_us, after_us, stands
 
 
 def _now_us() -> int:

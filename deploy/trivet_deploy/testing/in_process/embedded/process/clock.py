@@ -6,7 +6,6 @@ how much it has jumped, or for how long it has stood still. So keys expire, and 
 
 import contextlib
 import math
-import select
 import socket
 import time
 from collections.abc import Callable
@@ -16,10 +15,11 @@ from greenlet import getcurrent
 
 from trivet_deploy.servers.simulated_host.clock import MachineClock
 from trivet_deploy.servers.simulated_host.scheduler import Scheduler, Timer
-from trivet_deploy.testing.in_process.embedded.messages import ANSWER, QUESTION, Reading, receive_exactly
-from trivet_deploy.testing.in_process.embedded.originals import monotonic_us
+from trivet_deploy.testing.in_process.embedded.messages import ANSWER, DONT_WAIT, QUESTION, Reading, receive_exactly
+from trivet_deploy.testing.in_process.embedded.originals import DAY_STEP_US, monotonic_us
 from trivet_node.server.connections.clock import follow_jump, follow_standstill
 from trivet_node.server.state import Server
+from trivet_wire.process.portable import is_readable, monotonic_ns
 from trivet_wire.units import US_PER_MS, US_PER_S
 
 # The system cannot wait for so short a time, so calls happen up to this much early.
@@ -28,6 +28,8 @@ _EARLY_US: Final = 200
 _STEP_US: Final = 10_000
 # After so much long work, a clock that stands still runs for that command. Otherwise no script would count as slow.
 _LONG_WORK_US: Final = 100_000
+# A reading of the time of day that is off by no more than this is no jump.
+_NOISE_US: Final = US_PER_MS + DAY_STEP_US
 # Without requests, the owner is asked for the time so often. A question without an answer is repeated as often.
 _ASK_US: Final = 100_000
 # An owner that has not answered for so long is stopped, for example in a debugger. Requests then do not wait for it.
@@ -92,16 +94,14 @@ class OwnerClock:
         self._repeated_us = monotonic_us()
         with contextlib.suppress(OSError):
             if self._channel is not None:
-                self._channel.send(QUESTION.pack(self._question), socket.MSG_DONTWAIT)
+                self._channel.send(QUESTION.pack(self._question), DONT_WAIT)
 
     def _receive(self, timeout_us: float) -> int | None:
         """Return the number of the next answer, or None. Only an answer to the last question counts as a reading."""
         try:
             if self._channel is None:
                 raise ConnectionError
-            poller = select.poll()
-            poller.register(self._channel, select.POLLIN)
-            if not poller.poll(max(timeout_us, 0) / US_PER_MS):
+            if not is_readable(self._channel.fileno(), max(timeout_us, 0) / US_PER_S):
                 return None
             number, before_us, day_us, after_us, stands = ANSWER.unpack(receive_exactly(self._channel, ANSWER.size))
         except (OSError, ValueError):
@@ -113,7 +113,7 @@ class OwnerClock:
 
     def _take(self, reading: Reading) -> None:
         before_us, day_us, after_us, stands = reading
-        is_steady = self.stopped_us is None and before_us - US_PER_MS <= day_us - self.lead_us <= after_us + US_PER_MS
+        is_steady = self.stopped_us is None and before_us - _NOISE_US <= day_us - self.lead_us <= after_us + _NOISE_US
         self.stopped_us = day_us if stands else None
         if not is_steady:
             self.lead_us = day_us - after_us
@@ -179,7 +179,7 @@ class RealClock(MachineClock):
         self._server: Server | None = None
 
     def unix_us(self) -> int:
-        now_us = time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000
+        now_us = monotonic_ns() // 1000
         if self._stopped_us is None:
             return now_us + self._lead_us + self.offset_ms * US_PER_MS
         worked_us = 0
@@ -192,7 +192,7 @@ class RealClock(MachineClock):
         return max(self._scheduler.now_us, monotonic_us())
 
     def monotonic_ms(self) -> int:
-        return max(self._scheduler.now_us, time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000) // US_PER_MS
+        return max(self._scheduler.now_us, monotonic_ns() // 1000) // US_PER_MS
 
     def note_long_work(self) -> None:
         """The length of a turn does not show this: a garbage collection or a busy machine can stretch any turn."""

@@ -6,7 +6,6 @@ and never writes into another one that has got the name.
 
 import contextlib
 import errno
-import fcntl
 import os
 import tempfile
 import time
@@ -18,6 +17,7 @@ from typing import BinaryIO, Final, cast
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.servers.simulated_host.errors import os_error
 from trivet_deploy.testing.in_process.runner import RUNNING
+from trivet_wire.process import portable
 from trivet_wire.process.files import SystemDisk
 
 # The helper of a program that has been killed holds the lock for a moment longer.
@@ -53,7 +53,7 @@ class DirectoryDisk(SystemDisk):
         deadline_s = time.monotonic() + _LOCK_WAIT_S
         while time.monotonic() < deadline_s:
             with contextlib.suppress(BlockingIOError):
-                fcntl.flock(self._directories[0], fcntl.LOCK_EX | fcntl.LOCK_NB)
+                portable.lock_file(self._directories[0], waits=False)
                 return
             time.sleep(_LOCK_POLL_S)
         raise BlockingIOError

@@ -5,6 +5,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Final, TypeVar
 
+import psutil
+
 from trivet_deploy.testing.in_process.clients import ClientSockets
 from trivet_deploy.testing.in_process.embedded.originals import monotonic_us
 from trivet_deploy.testing.in_process.embedded.process.clock import OWNER_CLOCK, RealClock, RealScheduler
@@ -23,7 +25,7 @@ _SLICE_US: Final = 5000
 
 class EmbeddedHost(GroupHost):
     _scheduler: RealScheduler
-    system_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    system_bytes = psutil.virtual_memory().total
 
     def __init__(self, clients: ClientSockets, machine: GroupMachine, pid: int, random: Random) -> None:
         super().__init__(machine, os.getpid(), random)

@@ -23,7 +23,7 @@ from trivet_deploy.testing.in_process.loopback import LoopbackInterface
 from trivet_deploy.testing.in_process.machines import GroupMachine
 from trivet_deploy.testing.in_process.runner import RUNNING, Runner
 from trivet_wire.host.sockets import ListenError
-from trivet_wire.process.portable import raise_open_files_limit
+from trivet_wire.process.portable import alarm_pair, raise_open_files_limit
 from trivet_wire.units import US_PER_S
 
 T = TypeVar("T")
@@ -64,7 +64,7 @@ class EmbeddedRunner(Runner):
         self._failure: BaseException | None = None
         self._has_ended = False
         self._files_max = raise_open_files_limit(_OPEN_FILES)
-        self._bell, self._ringer = socket.socketpair()
+        self._bell, self._ringer = alarm_pair()
         self.clients.watch(self._bell, selectors.EVENT_READ, self._take_submitted)
         self._thread = threading.Thread(target=self._run, name="trivet-embedded", daemon=True)
         self._thread.start()
