@@ -1,10 +1,11 @@
-# Each target installs everything that it needs. A fresh clone needs only Python 3.11.
+# Each target installs everything that it needs. A fresh clone needs only Python 3.11 or newer.
 # docs/development.md has the same steps as plain commands.
 
-PYTHON ?= $(shell command -v python3.11 || command -v python3)
+# If this is empty, deploy/venv.sh finds one.
+PYTHON ?=
 VENV := .venv
 
-.PHONY: demo up compiled tuned drills test test-all test-release test-nightly soak crashes fuzz bench wheel image lint format docs picture screenshots clean help
+.PHONY: demo up compiled tuned drills test test-all test-release test-nightly soak crashes fuzz bench wheel image lint format docs picture screenshots clean help always
 # Several targets install into the same environment.
 .NOTPARALLEL:
 
@@ -36,11 +37,11 @@ up: compiled
 	.venv-compiled/bin/trivet up --detach $(OPTIONS)
 	@echo 'To use the command trivet, for example "trivet down", run: . .venv-compiled/bin/activate'
 
-compiled:
-	@deploy/compiled.sh $(PYTHON)
+compiled: .venv-compiled/pyvenv.cfg
+	@deploy/compiled.sh .venv-compiled/bin/python
 
-tuned:
-	@TRIVET_TUNED=1 deploy/compiled.sh $(PYTHON)
+tuned: .venv-compiled/pyvenv.cfg
+	@TRIVET_TUNED=1 deploy/compiled.sh .venv-compiled/bin/python
 
 SCENARIOS ?= all
 
@@ -95,22 +96,23 @@ picture: $(VENV)/installed
 clean:
 	rm -rf build $(VENV) .venv-*
 
-$(VENV)/bin/pip:
-	$(PYTHON) -m venv $(VENV)
+# This file is new only if the script has made a new environment.
+$(VENV)/pyvenv.cfg .venv-compiled/pyvenv.cfg: always
+	@deploy/venv.sh $(@D) "$(PYTHON)"
 
 # The installation is editable, so a changed source needs no new one.
-$(VENV)/installed: pyproject.toml setup.py | $(VENV)/bin/pip
+$(VENV)/installed: pyproject.toml setup.py $(VENV)/pyvenv.cfg
 	$(VENV)/bin/pip install --quiet --editable .
 	touch $@
 
-$(VENV)/quick-installed: pyproject.toml setup.py | $(VENV)/bin/pip
+$(VENV)/quick-installed: pyproject.toml setup.py $(VENV)/pyvenv.cfg
 	$(VENV)/bin/pip install --quiet --no-compile --editable '.[quick]'
 	touch $@ $(VENV)/installed
 
-$(VENV)/test-installed: pyproject.toml setup.py | $(VENV)/bin/pip
+$(VENV)/test-installed: pyproject.toml setup.py $(VENV)/pyvenv.cfg
 	$(VENV)/bin/pip install --quiet --no-compile --editable '.[test]'
 	touch $@ $(VENV)/quick-installed $(VENV)/installed
 
-$(VENV)/docs-installed: pyproject.toml setup.py | $(VENV)/bin/pip
+$(VENV)/docs-installed: pyproject.toml setup.py $(VENV)/pyvenv.cfg
 	$(VENV)/bin/pip install --quiet --editable '.[docs]'
 	touch $@ $(VENV)/installed
