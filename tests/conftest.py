@@ -1,6 +1,5 @@
 """Fixtures for several folders of tests, their selection by tests/tiers.py, their order, and summaries."""
 
-import fcntl
 import functools
 import gc
 import time
@@ -13,7 +12,7 @@ from typing import Final
 import pytest
 
 from tests import tiers, timing
-from tests.support import programs
+from tests.support import programs, systems, tools
 from tests.support.amount import COMPARED_COMMANDS
 from tests.support.processes import ServerProcess, require_redis_server, start_redis_server
 from trivet_wire.build import BUILD
@@ -21,6 +20,7 @@ from trivet_wire.build import BUILD
 _TESTS: Final = Path(__file__).parent
 # Folders with slow files. They run first, so that the test processes end at about the same time.
 _FIRST_FOLDERS: Final = (
+    "windows/",
     "installation/",
     "releases/",
     "operation/",
@@ -43,6 +43,7 @@ _CPU_S: Final = pytest.StashKey[float]()
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--stage", choices=tiers.STAGES, help="run the tests of one stage of tests/tiers.py")
     parser.addoption("--area", help="run the tests with this word in their path or name; without --stage, up to `long`")
+    parser.addoption("--up-to", choices=tiers.TIERS, help="omit the tests of later tiers")
     parser.addoption("--resume", action="store_true", help="omit the files that passed in the last run of --stage")
 
 
@@ -54,6 +55,7 @@ def pytest_configure(config: pytest.Config) -> None:
     # With the default of 700 objects, the garbage collector takes 7% of the time.
     gc.set_threshold(10_000, 5, 5)
     config.pluginmanager.register(programs.PLUGIN)
+    config.pluginmanager.register(systems)
     if not hasattr(config, "workerinput"):
         stage = config.getoption("stage", None)
         config.pluginmanager.register(timing.Times(stage))
@@ -84,13 +86,15 @@ def pytest_make_collect_report(collector: pytest.Collector):
     # Nearly all objects of an import stay.
     gc.freeze()
     with collector.path.open() as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
+        tools.wait_for_lock(file)
         return (yield)
 
 
 def _is_chosen(item: pytest.Item, stage: str | None, area: str | None) -> bool:
     path = _name_of(item.path)
     traits = {*(marker.name for marker in item.iter_markers()), *item.fixturenames}
+    if (latest := item.config.getoption("up_to", None)) and tiers.TIERS.index(item.tier) > tiers.TIERS.index(latest):
+        return False
     if area and not tiers.is_in_area(area, path, item.originalname):
         return False
     if stage:

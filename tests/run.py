@@ -22,12 +22,15 @@ import sys
 import sysconfig
 import tempfile
 import time
-import tomllib
-import venv
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 from pathlib import Path
+
+if sys.version_info < (3, 11):  # noqa: UP036 (macOS has 3.9)
+    sys.exit("Trivet needs Python 3.11 or newer. `make test` finds one, or says what to install.")
+
+import tomllib
 from typing import IO, NamedTuple, Never
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -44,13 +47,22 @@ WHEELS = ROOT / "build/wheels"
 COMPILE = ROOT / "deploy/compiled.sh"
 IN_CI = os.environ.get("CI") == "true"
 PACKAGES = ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_proxy", "trivet_client", "trivet_deploy")
+# The code of processes, real disks, drills and seeds. Windows imports some of it, but does not call what needs Unix.
+NOT_FOR_WINDOWS = (
+    r"trivet_(node|sentinel|proxy)/system/",
+    r"trivet_wire/process/(?!portable|title|quick)\w+\.py",
+    r"trivet_deploy/(drills|internal|admin/(backup|undo)|testing/in_process/simulated)/",
+    r"trivet_deploy/servers/(supervisor/|(control|foreground|launcher/state)\.py)",
+    r"trivet_deploy/(cli/(configure|container|drill|drill_on|keyboard|up)|faults/relay)\.py",
+    r"embedded/process/directory\.py",
+)
 INSTALLATION = "dependencies of the compiled tests"
 IN_BACKGROUND = " (in the background)"
 FUZZ = (BIN / "python", "-m", "tests.fuzz", "--seconds")
 # The tests import only a small part of their dependencies, so Python compiles that part when it needs it.
 PIP_INSTALL = ("install", "--quiet", "--no-compile")
 # All workers share a few thousand ports.
-PROCESSORS = min(len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1, 8)
+PROCESSORS = min(len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1, 8)
 # Tests of later tiers wait more for servers. Too many workers cost time, because each collects all tests, and its
 # servers also use the processor while they idle.
 WORKERS_PER_PROCESSOR = {"quick": 1, "long": 1.5, "area": 2, "release": 2, "nightly": 2}
@@ -238,25 +250,25 @@ def run_stage(run: Run, stage: str, options: argparse.Namespace) -> None:
         elif stage in options.parts:
             run.results.append(Result(stage, False, 0, 0))
         return
-    match stage:
-        case "lint":
-            lint(run)
-        case "site":
-            site(run)
-        case "endurance":
-            # Each of the two uses one processor.
-            with run.in_background(lambda other: other.step("fuzzing", *FUZZ, 16)):
-                soak(run, 30)
-        case "fuzz":
-            run.step("fuzzing", *FUZZ, options.seconds)
-        case "soak":
-            soak(run, options.seconds)
-        case "crashes":
-            run.step("crashes", COMPILED / "bin/python", "-m", "tests.crashes")
-        case "bench":
-            benchmarks(run)
-        case _:
-            tests(run, stage, options, COMPILED / "bin/python" if stage.endswith("-compiled") else BIN / "python")
+    # An old Python could not read a `match`, and so would not get as far as the advice at the top.
+    if stage == "lint":
+        lint(run)
+    elif stage == "site":
+        site(run)
+    elif stage == "endurance":
+        # Each of the two uses one processor.
+        with run.in_background(lambda other: other.step("fuzzing", *FUZZ, 16)):
+            soak(run, 30)
+    elif stage == "fuzz":
+        run.step("fuzzing", *FUZZ, options.seconds)
+    elif stage == "soak":
+        soak(run, options.seconds)
+    elif stage == "crashes":
+        run.step("crashes", COMPILED / "bin/python", "-m", "tests.crashes")
+    elif stage == "bench":
+        benchmarks(run)
+    else:
+        tests(run, stage, options, COMPILED / "bin/python" if stage.endswith("-compiled") else BIN / "python")
 
 
 def tests(run: Run, stage: str, options: argparse.Namespace, python: Path) -> None:
@@ -332,8 +344,7 @@ def benchmarks(run: Run) -> None:
 def continue_in_environment(extra: str) -> Never:
     """Start again with the Python of .venv, where Trivet is installed editable and with this extra."""
     environment = ROOT / ".venv"
-    if not (environment / "bin/python").exists():
-        venv.create(environment, with_pip=True)
+    subprocess.run([ROOT / "deploy/venv.sh", environment, sys.executable], check=True)
     subprocess.run([environment / "bin/pip", *PIP_INSTALL, "--editable", f".[{extra}]"], cwd=ROOT, check=True)
     python = environment / "bin/python"
     os.execv(python, [str(python), *sys.argv])
@@ -345,7 +356,12 @@ def lint(run: Run) -> None:
     run.step("ruff check", BIN / "ruff", "check", ".")
     # mypyc can be writing to the default cache meanwhile.
     mypy = (BIN / "mypy", "--cache-dir=.mypy_cache/lint")
-    run.step("mypy --strict", *mypy, *(part for package in PACKAGES for part in ("-p", package)))
+    packages = [f"--package={package}" for package in PACKAGES]
+    run.step("mypy --strict", *mypy, *packages)
+    portable = ["--follow-imports=silent", *(f"--exclude={pattern}" for pattern in NOT_FOR_WINDOWS)]
+    for system, options in (("darwin", []), ("win32", portable)):
+        other = (f"--platform={system}", "--always-true=IS_PORTABLE", f"--cache-dir=.mypy_cache/{system}")
+        run.step(f"mypy for {system}", BIN / "mypy", *other, *options, *packages)
     run.step("types of the client's results", *mypy, "tests/client/commands/typed_calls.py")
     run.step("layers", BIN / "lint-imports")
 

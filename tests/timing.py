@@ -1,6 +1,7 @@
 """Plugins of pytest that record a run in build/times: where the time has gone, and which tests have passed."""
 
 import os
+import sys
 from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
@@ -28,7 +29,8 @@ def machine_cpu_s() -> float:
 
 def cpu_s() -> float:
     """Return the CPU time of this process and its descendants. Without Linux, only the ended children count."""
-    return sum(os.times()[:4]) + _ticks_below(os.getpid()) / os.sysconf("SC_CLK_TCK")
+    ticks = _ticks_below(os.getpid()) if sys.platform == "linux" else 0
+    return sum(os.times()[:4]) + (ticks and ticks / os.sysconf("SC_CLK_TCK"))
 
 
 def _ticks_below(pid: int) -> int:

@@ -12,6 +12,7 @@ from tests.support.clusters import KINDS, steady_cluster
 from tests.support.processes import require_redis_server
 from tests.support.servers import STARTERS, running_servers
 from tests.support.shells import SHELLS, Entered, Shell, collected_errors, run_in_shell
+from tests.support.systems import IS_WINDOWS
 
 # A test is quick against Trivet, on asyncio or on the blocking shell. Its further cases get these markers.
 MARKERS = {"redis": pytest.mark.long, "trio": pytest.mark.long, "uvloop": pytest.mark.release}
@@ -52,6 +53,8 @@ def background_errors():
 
 @pytest.fixture
 def shell(request):
+    if request.param == "uvloop" and IS_WINDOWS:
+        pytest.skip("needs Linux or macOS, for uvloop")
     return Shell(request.param)
 
 
@@ -80,7 +83,8 @@ def steady_clock(monkeypatch):
 @pytest.fixture(scope="package")
 def shared_cluster():
     """A function that returns the cluster of a kind. Each starts once, whatever the order of the tests."""
-    require_redis_server()
+    if not IS_WINDOWS:
+        require_redis_server()
     with ExitStack() as stack:
         yield functools.cache(lambda kind: stack.enter_context(steady_cluster(kind)))
 

@@ -125,6 +125,7 @@ def test_threads_share_one_connection(server):
     client.close()
 
 
+@pytest.mark.unix("fork()")
 def test_a_forked_child_connects_anew(redis_server):
     program = """
         import asyncio, os, sys
@@ -167,6 +168,7 @@ def test_a_forked_child_does_not_unsubscribe_its_parent(redis_server):
 
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("receiver", ["caller", "another thread"])
+@pytest.mark.unix("signals")
 def test_the_blocking_client_works_after_ctrl_c_at_any_moment(own_redis_server, receiver):
     program = """
         import faulthandler, random, signal, sys, threading

@@ -56,6 +56,7 @@ def secure(request, tmp_path_factory):
             yield SimpleNamespace(node=node, port=port, path=f"{short}/s", url=f"rediss://{HOST}:{port}?{query}")
 
 
+@pytest.mark.unix("Unix sockets")
 async def test_a_unix_socket(shell, secure):
     async with shell.Client.from_url(f"unix://{secure.path}") as client:
         assert secure.path.encode() in await client.execute("CLIENT", "INFO")
@@ -63,6 +64,7 @@ async def test_a_unix_socket(shell, secure):
 
 @pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("remap", [None, lambda it: ("localhost", it.port)])
+@pytest.mark.unix("a server with TLS")
 async def test_tls(shell, secure, remap):
     value = bytes(range(256)) * 20_000
     async with shell.ClusterClient.from_url(secure.url, address_remap=remap) as client:
@@ -71,11 +73,13 @@ async def test_tls(shell, secure, remap):
         assert client.topology.primaries[0].port == secure.port
 
 
+@pytest.mark.unix("a server with TLS")
 async def test_the_plain_port_of_a_cluster_with_tls(shell, secure):
     async with shell.ClusterClient([secure.node.address]) as client:
         assert await client.get("none") is None
 
 
+@pytest.mark.unix("a server with TLS")
 async def test_an_unknown_certificate_is_refused(shell, steady_clock, secure):
     with pytest.raises(ClusterUnavailable, match="CERTIFICATE_VERIFY_FAILED"):
         async with shell.Client(HOST, secure.port, tls=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), retry_timeout_s=0):

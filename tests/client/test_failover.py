@@ -1,7 +1,5 @@
 """The client during failovers of a real cluster. One failover serves all checks on all shells."""
 
-import os
-import signal
 from contextlib import suppress
 
 import anyio
@@ -32,12 +30,11 @@ def _no_regular_search(monkeypatch):
 
 
 class Failover:
-    """The primary of the tag {a} gets a signal. Each method `check_...` is a check for around_one_fault()."""
+    """The primary of the tag {a} is killed or paused. Each method `check_...` is a check for around_one_fault()."""
 
-    def __init__(self, cluster, number):
-        self.cluster, self.number = cluster, number
+    def __init__(self, cluster, fault):
+        self.cluster, self.fault = cluster, fault
         self.victim, self.heir = cluster.primary_port(b"a"), cluster.replica_port(b"a")
-        self.pid = cluster.pid(self.victim)
         self.is_healed = False
 
     def run(self):
@@ -46,15 +43,14 @@ class Failover:
         try:
             around_one_fault(self.fail_over, *(getattr(self, name) for name in dir(self) if name.startswith("check_")))
         finally:
-            with suppress(ProcessLookupError):
-                os.kill(self.pid, signal.SIGCONT)
+            self.cluster.group.resume(self.victim)
 
     def fail_over(self):
         call = self.cluster.call
         wait_until(lambda: blocked_clients(self.victim) == len(SHELLS), PATIENCE_S, "the readers block")
         offset = call(self.victim, "ROLE")[1]
         wait_until(lambda: call(self.heir, "ROLE")[4] >= offset, PATIENCE_S, "the replica has the data")
-        os.kill(self.pid, self.number)
+        getattr(self.cluster.group, self.fault)(self.victim)
         # After a failed election, Redis waits for four node timeouts.
         wait_until(lambda: call(self.heir, "GET", "a") is None, 2 * PATIENCE_S, "the replica serves the slot")
         self.is_healed = True
@@ -171,18 +167,17 @@ class Failover:
 @pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
-    ("kind", "number"),
+    ("kind", "fault"),
     [
-        ("trivet", signal.SIGSTOP),
-        ("trivet", signal.SIGKILL),
-        ("redis", signal.SIGKILL),
-        ("redis", signal.SIGSTOP),
+        ("trivet", "pause"),
+        ("trivet", "kill"),
+        ("redis", "kill"),
+        ("redis", "pause"),
     ],
 )
-def test_a_primary_dies_or_freezes(kind, number):
-    require_redis_server()
+def test_a_primary_dies_or_freezes(kind, fault):
     with kit_cluster(kind, DOWN_AFTER_MS) as cluster:
-        Failover(cluster, number).run()
+        Failover(cluster, fault).run()
 
 
 @pytest.mark.release
@@ -190,7 +185,7 @@ def test_a_primary_dies_or_freezes(kind, number):
 def test_clusters_of_newer_servers(name):
     require_redis_server()
     with kit_cluster("redis", DOWN_AFTER_MS, program=str(newer_server(name))) as cluster:
-        Failover(cluster, signal.SIGKILL).run()
+        Failover(cluster, "kill").run()
 
 
 _ALL_AT_ONCE = "open_slot shake_hands empty_replica"
@@ -199,14 +194,14 @@ _ALL_AT_ONCE = "open_slot shake_hands empty_replica"
 @pytest.mark.nightly(but_every=3)
 @pytest.mark.release
 @pytest.mark.parametrize(
-    ("server", "states", "number"),
+    ("server", "states", "fault"),
     [
-        *((server, _ALL_AT_ONCE, number) for server in SERVERS for number in (signal.SIGKILL, signal.SIGSTOP)),
-        *((server, state, signal.SIGKILL) for server in SERVERS for state in ("replace_primary", "pause_replica")),
+        *((server, _ALL_AT_ONCE, fault) for server in SERVERS for fault in ("kill", "pause")),
+        *((server, state, "kill") for server in SERVERS for state in ("replace_primary", "pause_replica")),
     ],
 )
-def test_a_failover_while_another_shard_is_damaged(server, states, number, tmp_path):
+def test_a_failover_while_another_shard_is_damaged(server, states, fault, tmp_path):
     with damageable(server, tmp_path) as damage:
         for state in states.split():
             getattr(damage, state)()
-        Failover(damage.cluster, number).run()
+        Failover(damage.cluster, fault).run()

@@ -178,6 +178,7 @@ def test_a_handler_closes_a_subscription_or_the_client(server):
 
 
 @pytest.mark.parametrize("in_thread", [False, True], ids=["itself", "by another thread"])
+@pytest.mark.unix("signals")
 def test_a_real_handler_calls_the_client_while_its_thread_waits(server, in_thread):
     def handle(*_):
         if in_thread:
@@ -198,6 +199,7 @@ def test_a_real_handler_calls_the_client_while_its_thread_waits(server, in_threa
         signal.signal(signal.SIGTERM, previous)
 
 
+@pytest.mark.unix("signals")
 def test_real_signals_while_numbers_are_encoded(server):
     program = """
         import random, signal, sys

@@ -33,5 +33,6 @@ async def test_only_due_timers_start_and_their_errors_are_logged(shell, backgrou
     assert "'due'" in background_errors.pop()
 
 
+@pytest.mark.unix("fork()")
 def test_timers_work_after_a_fork():
     assert subprocess.run([sys.executable, "-c", FORK], check=False).returncode == 0

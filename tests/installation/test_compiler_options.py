@@ -14,7 +14,7 @@ from tests.support.tools import ROOT
 
 pytestmark = [
     pytest.mark.needs("gcc"),
-    pytest.mark.skipif(sys.platform != "linux", reason="reads the processor's features from /proc"),
+    pytest.mark.linux("/proc"),
 ]
 
 PROGRAM = r"""

@@ -171,7 +171,7 @@ def test_a_node_without_a_history_names_the_setting(tmp_path):
 
 
 @pytest.mark.release
-@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+@pytest.mark.linux("/proc")
 def test_a_restore_needs_the_memory_of_one_shard():
     """A benchmark with three shards of 80 MB. `pytest -s` shows its figures."""
     settings = {"appendonly": "yes", "aof-history-seconds": 3600}

@@ -5,8 +5,6 @@ each, form_cluster() joins them as `trivet up` does.
 """
 
 import contextlib
-import os
-import signal
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
@@ -35,7 +33,9 @@ _REDIS_SETTINGS: Final = {
 class RunningCluster:
     """A running cluster of one of the KINDS that serves all slots. Ports identify its nodes."""
 
-    def __init__(self, kind: str, ports: list[int]) -> None:
+    def __init__(self, kind: str, ports: list[int], group: LocalCluster | None = None) -> None:
+        # It kills and pauses the nodes of kit_cluster().
+        self.group = group
         self.kind = kind
         self.ports = ports
 
@@ -70,10 +70,7 @@ class RunningCluster:
         return next(key for key in (b"key:%d" % number for number in range(10_000)) if self.primary_port(key) == port)
 
     def kill(self, port: int) -> None:
-        self.send_signal(port, signal.SIGKILL)
-
-    def send_signal(self, port: int, number: signal.Signals) -> None:
-        os.kill(self.pid(port), number)
+        self.group.kill(port)
 
     def pid(self, port: int) -> int:
         """Return the process ID of the node, from INFO."""
@@ -143,7 +140,7 @@ def kit_cluster(
         cluster = LocalCluster(down_after_ms=down_after_ms, settings=settings, server=program)
     cluster.uses_links = False
     with cluster:
-        yield _when_whole(RunningCluster(kind, [node.port for node in cluster.nodes]))
+        yield _when_whole(RunningCluster(kind, [node.port for node in cluster.nodes], cluster))
 
 
 @contextlib.contextmanager

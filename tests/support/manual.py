@@ -28,7 +28,7 @@ class Block(NamedTuple):
 def blocks(page):
     """Return the fenced blocks of a page. `page` is relative to the project, such as "docs/tour.md"."""
     found, section = [], ""
-    for match in _HEADING_OR_BLOCK.finditer((ROOT / page).read_text()):
+    for match in _HEADING_OR_BLOCK.finditer((ROOT / page).read_text(encoding="utf-8")):
         heading, indent, language, text = match.groups()
         if heading is None:
             found.append(Block(section, language, re.sub(f"(?m)^{indent}", "", text)))

@@ -24,8 +24,11 @@ from typing import Any, Final, TypeVar
 import psutil
 
 from tests.support.programs import require
+from trivet_deploy import network
 from trivet_deploy.calls import replies_from
+from trivet_deploy.errors import require_unix
 from trivet_deploy.network import release_ports, reserve_ports
+from trivet_deploy.servers.backends.backend import ServerSpec
 from trivet_deploy.servers.backends.trivet import NODE_ENTRY, SENTINEL_ENTRY
 from trivet_deploy.servers.supervisor.owner import Child, Supervisor
 from trivet_deploy.servers.supervisor.programs import COMMAND, Program
@@ -66,6 +69,15 @@ def free_ports(count: int) -> int:
             del _reserved_ports[:-_RESERVATIONS_MAX]
             return first
     raise OSError(f"no {count} free ports in a row between {_LOWEST_PORT} and {_HIGHEST_PORT}")
+
+
+def unused_ports(count: int) -> list[int]:
+    """Return free ports in a row that are not reserved, for servers of the test kit, which reserve theirs."""
+    while True:
+        release_ports([first := network.free_port()])
+        if reserve_ports(ports := range(first, first + count)):
+            release_ports(ports)
+            return list(ports)
 
 
 def call(port: int, *arguments: str | bytes | int, timeout_s: float = 30.0) -> Any:
@@ -130,7 +142,7 @@ class ServerProcess:
         if self.command[0] == "redis-server":
             require_redis_server()
         self.directory.mkdir(parents=True, exist_ok=True)
-        self.process = next(_supervisors()).spawn(self._program())
+        self.process = self._spawn()
         deadline = time.monotonic() + timeout_s
         while not self._answers():
             if self.process.poll() is not None or time.monotonic() > deadline:
@@ -169,6 +181,16 @@ class ServerProcess:
         self.kill()
         return status
 
+    def pause(self) -> None:
+        self.send_signal(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        self.send_signal(signal.SIGCONT)
+
+    def _spawn(self) -> Child:
+        require_unix("a server in a process of its own", "start_trivet_node()")
+        return next(_supervisors()).spawn(self._program())
+
     def _program(self) -> Program:
         return Program("server", COMMAND, tuple(self.command), self.log_path, self.directory, dict(os.environ))
 
@@ -193,6 +215,38 @@ class ForkedServer(ServerProcess):
         _python, _m, module, *arguments = self.command
         entry = {"trivet_node": NODE_ENTRY, "trivet_sentinel": SENTINEL_ENTRY}[module]
         return Program(module, entry, tuple(arguments), self.log_path, self.directory)
+
+
+class EmbeddedNode(ServerProcess):
+    """Takes the place of a node's process on Windows. Each start begins with an empty disk in memory."""
+
+    def start(self, timeout_s: float = START_TIMEOUT_S) -> None:
+        from trivet_deploy.testing.in_process.embedded.backend import EmbeddedBackend  # noqa: PLC0415 (it is slow)
+
+        self._backend = backend = EmbeddedBackend()
+        config = backend.folder() / "node/server.conf"
+        self._spec = ServerSpec("node", self.port, False, config, (*self.command[3:], "--dir", str(config.parent)))
+        backend.reserve_ports(0)
+        backend.write(config, "")
+        (self._instance,) = backend.start([self._spec])
+        wait_until(lambda: not self._instance.is_running() or self._answers(), timeout_s, "the node answers")
+        assert self._instance.is_running(), self.log()
+
+    def log(self) -> str:
+        return self._backend.log(self._spec).decode(errors="replace")
+
+    def pause(self) -> None:
+        self._instance.pause()
+
+    def resume(self) -> None:
+        self._instance.resume()
+
+    def kill(self) -> None:
+        self._backend.close()
+
+    def stop(self) -> None:
+        self._instance.stop()
+        self.kill()
 
 
 def start_server(
@@ -228,7 +282,8 @@ def start_redis_server(directory: Path, *options: str, port: int | None = None) 
 
 def start_trivet_node(directory: Path, *options: str, port: int | None = None) -> ServerProcess:
     """Start a node of ours with the given further options; see start_server()."""
-    return start_server([sys.executable, "-m", "trivet_node"], directory, *options, port=port, kind=ForkedServer)
+    kind = EmbeddedNode if sys.platform == "win32" else ForkedServer
+    return start_server([sys.executable, "-m", "trivet_node"], directory, *options, port=port, kind=kind)
 
 
 def start_redis_sentinel(

@@ -7,8 +7,10 @@ During a test, PATH is a directory of links. Its content changes, so processes t
 """
 
 import functools
+import os
 import re
 import subprocess
+import sys
 import tempfile
 from collections import Counter
 from collections.abc import Iterable
@@ -70,7 +72,8 @@ class DeclaredPrograms:
         for name in self._linked.difference(_EVERYWHERE):
             (self._directory / name).unlink()
             self._linked.remove(name)
-        further = f":{tools.MACHINE_PATH}" if item.get_closest_marker("whole_path") else ""
+        is_whole = item.get_closest_marker("whole_path") or sys.platform == "win32"
+        further = f"{os.pathsep}{tools.MACHINE_PATH}" if is_whole else ""
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("PATH", f"{self._directory}{further}")
             # tests/conftest.py gives a test its tier.

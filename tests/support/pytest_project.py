@@ -23,13 +23,13 @@ class PytestProject:
             "TMPDIR": str(self._temporary),
             # Other plugins of this project's tests would take seconds to import.
             "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
-            "PYTEST_ADDOPTS": f"{plugins} --basetemp {self.folder}/tmp",
-            "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "PYTEST_ADDOPTS": f"{plugins} --basetemp {self.folder.as_posix()}/tmp",
+            "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
         }
 
     def start(self, tests: str, *options: str) -> subprocess.Popen[str]:
         """Start pytest with the given text as tests."""
-        (self.folder / "test_shop.py").write_text(tests)
+        (self.folder / "test_shop.py").write_text(tests, encoding="utf-8")
         return self.start_command(sys.executable, "-m", "pytest", "-q", *options)
 
     def run(self, tests: str, *options: str) -> str:

@@ -1,7 +1,5 @@
 """Groups of real servers, of our nodes and of redis-server, alone or as primary and replicas."""
 
-import os
-import signal
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -79,11 +77,11 @@ def trivet_and_redis(directory: Path, *options: str) -> Iterator[tuple[ServerPro
 
 @contextmanager
 def paused(server: ServerProcess) -> Iterator[None]:
-    os.kill(server.pid, signal.SIGSTOP)
+    server.pause()
     try:
         yield
     finally:
-        os.kill(server.pid, signal.SIGCONT)
+        server.resume()
 
 
 def info(server: ServerProcess, *sections: str) -> dict[str, str]:

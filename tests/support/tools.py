@@ -1,6 +1,5 @@
 """Other programs that tests need. Missing ones are downloaded from Debian or conda-forge."""
 
-import fcntl
 import functools
 import os
 import re
@@ -11,7 +10,7 @@ import sys
 import tomllib
 from contextlib import suppress
 from pathlib import Path
-from typing import Never
+from typing import IO, Never
 
 ROOT = Path(__file__).resolve().parents[2]
 # This directory is next to the virtual environments. git ignores it.
@@ -45,6 +44,14 @@ WORKFLOW_CHECKERS = (("actionlint", "1.7"), ("shellcheck", "0.11"))
 _DOWNLOAD_SECONDS = 100
 
 
+def wait_for_lock(file: IO[str]) -> None:
+    """Lock a file until it is closed. On Windows, tests install nothing, and so need no lock."""
+    if sys.platform != "win32":
+        import fcntl  # noqa: PLC0415
+
+        fcntl.flock(file, fcntl.LOCK_EX)
+
+
 def newer_server(name: str) -> Path:
     """Return the server program of "valkey" or "redis-8". Skips the test if it cannot be installed."""
     return conda_program(*NEWER_SERVERS[name])
@@ -70,7 +77,7 @@ def install_from_conda(package: str, version: str, platform: str = "") -> Path |
     try:
         CACHE.mkdir(parents=True, exist_ok=True)
         with (CACHE / f"{prefix.name}.lock").open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
+            wait_for_lock(lock)
             if not complete.exists():
                 shutil.rmtree(prefix, ignore_errors=True)
                 create_conda_prefix(prefix, package, version, platform)
@@ -98,7 +105,7 @@ def install_apart(*packages: str) -> Path:
     target = CACHE / re.sub(r"[^\w.]+", "-", " ".join([sys.implementation.cache_tag, *packages]))
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / f"{target.name}.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+        wait_for_lock(lock)
         if not (target / "complete").exists():
             shutil.rmtree(target, ignore_errors=True)
             command = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--no-warn-conflicts"]
@@ -110,7 +117,9 @@ def install_apart(*packages: str) -> Path:
 
 
 def which(program: str) -> str | None:
-    """Return the path of a program, even if the running test has not declared it."""
+    """Return the path of a program, even if the running test has not declared it. Tests on Windows use none."""
+    if sys.platform == "win32":
+        return None
     path = shutil.which(program, path=f"{UNPACKED}/bin:{MACHINE_PATH}")
     return path and os.path.abspath(path)
 
@@ -121,13 +130,15 @@ def machine_environment() -> dict[str, str]:
 
 
 def give_up(reason: str) -> Never:
-    """Skip the running test, because this machine lacks something. In CI, fail instead."""
+    """Skip the running test, because this machine lacks something. In CI on Linux, fail instead."""
     import pytest  # noqa: PLC0415 (tests/run.py imports this module before pytest is installed)
 
-    (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(reason)
+    (pytest.fail if os.environ.get("CI") == "true" and sys.platform == "linux" else pytest.skip)(reason)
 
 
 def check_download() -> None:
+    if sys.platform == "win32":
+        give_up("needs programs for Linux or macOS")
     assert may_download, "`make test` installs nothing outside the clone, so this test needs the marker `long`"
 
 

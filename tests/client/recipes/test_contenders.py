@@ -72,6 +72,7 @@ def break_connections(servers):
 @pytest.mark.nightly(but_every=3)
 @pytest.mark.release
 @pytest.mark.parametrize("clustered", [True, False], ids=["cluster", "sentinels"])
+@pytest.mark.unix("signals")
 def test_tokens_counts_and_jobs_survive_faults(contenders, clustered):
     with LocalCluster(replicas=2) if clustered else LocalSentinels(replicas=2) as servers:
         url = (
@@ -110,6 +111,7 @@ def test_tokens_counts_and_jobs_survive_faults(contenders, clustered):
 @pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_every=3)
 @pytest.mark.parametrize(("role", "lost_updates"), [("count_with_pause", 0), ("count_with_pause_unfenced", 1)])
+@pytest.mark.unix("signals")
 def test_only_the_fence_stops_a_paused_holder(contenders, cluster, role, lost_updates):
     url = "redis://{}:{}".format(*cluster.startup_nodes[0])
     holder = contenders.start(url, role)

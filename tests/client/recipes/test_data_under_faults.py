@@ -95,15 +95,16 @@ def test_200_callers_cause_one_load(trivet_cluster, blocking, start_callers, tmp
 
 
 @pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("stop", [signal.SIGKILL, signal.SIGSTOP])
+@pytest.mark.unix("signals")
+@pytest.mark.parametrize("stop", ["SIGKILL", "SIGSTOP"])
 def test_another_caller_replaces_a_stopped_loader(blocking, start_callers, tmp_path, stop):
     (process,) = start_callers(1, 1, lease_s=0.5)
-    process.send_signal(stop)
+    process.send_signal(signal.Signals[stop])
     cache = Cache(blocking, "c", ttl_s=600, server_timeout_s=30)
     assert cache.get_or_load("key", lambda: "new") == "new"
     (tmp_path / "go").touch()
     process.send_signal(signal.SIGCONT)
-    assert len(results([process])) == (stop == signal.SIGSTOP)
+    assert len(results([process])) == (stop == "SIGSTOP")
     assert cache.get("key") == "new"
 
 

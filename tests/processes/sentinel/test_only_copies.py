@@ -6,7 +6,6 @@ tests/simulation/failover/test_only_copies.py and test_best_copies.py have their
 import contextlib
 import shutil
 import signal
-import sys
 
 import pytest
 
@@ -287,7 +286,7 @@ class Firewall:
         return b"" if self._is_blocking else data
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="it needs a second loopback address")
+@pytest.mark.linux("127.0.0.2")
 def test_a_primary_whose_bus_port_is_blocked_is_replaced(store):
     firewall = Firewall(store.stack)
     store.as_cluster(firewall.options_of)

@@ -5,7 +5,6 @@ import itertools
 import math
 import os
 import subprocess
-import sys
 import threading
 import time
 
@@ -16,7 +15,7 @@ from trivet_deploy.testing.in_process.simulated import real
 from trivet_deploy.testing.in_process.simulated.outside import Outside
 from trivet_deploy.testing.in_process.simulated.stand_ins import clocks
 
-on_linux = pytest.mark.skipif(sys.platform != "linux", reason="it needs the states of threads, or waitid()")
+on_linux = pytest.mark.linux("the states of threads, or waitid()")
 
 
 @pytest.fixture

@@ -40,6 +40,7 @@ async def test_send_at_once_lets_other_tasks_run_only_if_the_connection_is_full(
             left.close()
 
 
+@pytest.mark.linux("127.0.0.2")
 async def test_a_refused_connection_is_not_tried_again_from_another_address(monkeypatch: pytest.MonkeyPatch) -> None:
     connect = trio.open_tcp_stream
 

@@ -40,6 +40,7 @@ def test_a_target_says_why_it_cannot_run_a_scenario(target: str, scenario: str, 
     assert f"{scenario} cannot run on {target}: {reason}" in " ".join(result.output.split())
 
 
+@pytest.mark.linux("a full disk")
 def test_trivet_processes_can_run_every_scenario() -> None:
     needs = {scenario.needs & ~(Ability.CLOCK | Ability.ENDPOINT) for scenario in SCENARIOS.values()}
     assert {missing_ability(TARGETS["processes"], each) for each in needs} == {""}
@@ -103,6 +104,7 @@ def test_the_standard_drill_has_the_faults_of_its_layout(planned, layout: str, n
     assert options.is_standard
 
 
+@pytest.mark.linux("a full disk")
 def test_named_scenarios_keep_their_timing_unless_the_user_sets_the_outage(planned) -> None:
     chosen, options, down_after_ms = planned("all --run true")
     assert len(chosen) in (18, 19)

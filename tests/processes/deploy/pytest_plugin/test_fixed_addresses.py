@@ -2,14 +2,14 @@
 
 import re
 import socket
+import sys
 
 import pytest
 
 from tests.support.manual import examples
-from tests.support.processes import call, require_redis_server
+from tests.support.processes import call, require_redis_server, unused_ports
 from tests.support.pytest_project import PytestProject
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError, embedded
-from trivet_deploy.network import free_port, release_ports, reserve_ports
 
 pytestmark = pytest.mark.long
 
@@ -106,14 +106,6 @@ def real():
             listener.accept()
 
 
-def unused_ports(count):
-    while True:
-        release_ports([first := free_port()])
-        if reserve_ports(ports := range(first, first + count)):
-            release_ports(ports)
-            return list(ports)
-
-
 def at(text, port):
     return text.replace("PORT", str(port))
 
@@ -156,11 +148,13 @@ def test_a_suite_runs_unchanged_beside_a_real_server(project, real, options):
 
 
 @pytest.mark.release
+@pytest.mark.unix("uvloop")
 def test_other_clients_do_not_reach_the_real_server_either(project, real):
     output = project.run(at(OTHER_CLIENTS, real), f"--trivet-at=127.0.0.1:{real}")
     assert "8 passed" in output, output
 
 
+@pytest.mark.unix("its resolver")
 def test_a_name_is_redirected_also_after_a_look_up_and_for_the_help(project, real):
     # The resolver reads 127.1 as 127.0.0.1, without a name server.
     conftest = """
@@ -174,6 +168,7 @@ print("conftest has connected")
     assert "conftest has connected" in project.run("", f"--trivet-at=127.1:{real}", "-s", "--help")
 
 
+@pytest.mark.skipif("wine_workarounds" in sys.modules, reason="Wine does not list the connections of a process")
 def test_a_plugin_that_has_connected_too_early_is_named(project):
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
@@ -183,6 +178,7 @@ def test_a_plugin_that_has_connected_too_early_is_named(project):
 
 @pytest.mark.release
 @pytest.mark.parametrize("server", ["", pytest.param("--trivet-server=simulated", marks=pytest.mark.release)])
+@pytest.mark.unix("seeds")
 def test_a_test_that_takes_the_servers_leaves_the_data_of_the_others(project, real, server):
     tests = """
 import subprocess, sys, pytest, redis
@@ -249,6 +245,7 @@ def test_tool():
 
 
 @pytest.mark.release
+@pytest.mark.unix("seeds")
 def test_seeds_strike_a_client_from_the_import(project, real):
     tests = """
 import pytest, redis
@@ -293,6 +290,7 @@ OTHER_FORMS = [pytest.param(name, marks=pytest.mark.release) for name in ("simul
 
 
 @pytest.mark.parametrize("server", ["embedded", *OTHER_FORMS])
+@pytest.mark.unix("seeds")
 def test_the_urls_of_a_suite_lead_to_servers_with_their_logins(project, real, server):
     urls = [
         "redis://:p%40ss@localhost:PORT/1",
@@ -329,6 +327,7 @@ def test_sentinels():
 
 @pytest.mark.release
 @pytest.mark.parametrize("server", ["", pytest.param("--trivet-server=trivet", marks=pytest.mark.release)])
+@pytest.mark.unix("seeds")
 def test_scripts_settings_and_users_of_a_session_survive_a_test_that_takes_the_servers(project, real, server):
     tests = """
 import pytest, redis
@@ -394,6 +393,7 @@ def test_the_command_in_the_manual_works(project, real):
 
 
 @pytest.mark.release
+@pytest.mark.unix("seeds")
 def test_down_after_ms_reaches_a_single_node(project):
     tests = """
 import time, pytest, redis

@@ -3,7 +3,6 @@
 import re
 import shlex
 import shutil
-import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -147,7 +146,7 @@ def test_nothing_is_left_if_pytest_is_killed(project: PytestProject) -> None:
     running = project.start(SLEEPING, "-s")
     assert running.stdout is not None
     assert "ready" in running.stdout.readline()
-    running.send_signal(signal.SIGKILL)
+    running.kill()
     running.wait()
     running.stdout.close()
     wait_until(lambda: project.left_behind() == [], 20.0, "nothing is left")

@@ -141,6 +141,7 @@ def test_a_snapshot_that_is_newer_than_the_append_only_file_is_kept(tmp_path):
     ("end", "status"),
     [("pass", 0), ("os.kill(os.getpid(), 9)", -9), ("signal.default_int_handler(2, None)", -signal.SIGINT)],
 )
+@pytest.mark.unix("a store with a directory")
 def test_no_write_is_lost_if_the_program_does_not_close_the_store(tmp_path, end, status):
     script = f"""
 import os, signal, sys, redis, trivet_deploy
@@ -158,6 +159,7 @@ client.close()
         assert client.get("n") == b"100"
 
 
+@pytest.mark.unix("a store with a directory")
 def test_two_programs_cannot_share_a_directory(tmp_path):
     (tmp_path / "link").symlink_to(tmp_path / "data")
     with opened(tmp_path / "data") as client:
@@ -199,6 +201,7 @@ def test_the_data_stay_if_the_last_snapshot_fails(tmp_path):
         assert client.get("k") == b"1"
 
 
+@pytest.mark.unix("a store with a directory")
 def test_what_a_store_cannot_do_says_so(tmp_path):
     (tmp_path / "file").touch()
     for arguments, text in [
@@ -291,6 +294,7 @@ def test_stores_serve_threads_side_by_side():
         assert (waiting.result(), second.get("n")) == ((b"done", b"1"), None)
 
 
+@pytest.mark.unix("fork()")
 def test_the_child_of_a_fork_is_only_a_client(tmp_path):
     script = """
 import os, socket, sys, warnings, redis, trivet_deploy
@@ -325,6 +329,7 @@ child.close()
     assert (result.stdout.splitlines(), result.stderr) == ([refusal, "None", "True", "0 b'child' True"], "")
 
 
+@pytest.mark.unix("signals")
 def test_servers_go_on_after_an_interrupted_call():
     def interrupt(*_):
         if errors:

@@ -83,6 +83,7 @@ def broken(names):
             setattr(module, name, value)
 
 
+@pytest.mark.unix("a store with a directory")
 def test_servers_work_while_the_standard_library_is_broken(tmp_path):
     # Other threads of this process, such as those of xdist, need the library.
     script = f"""
@@ -176,6 +177,7 @@ def test_a_request_sees_a_mock_that_begins_between_quick_requests():
 
 
 @pytest.mark.parametrize("hard_limit", [1024, 256])
+@pytest.mark.unix("ulimit")
 def test_no_client_hangs_at_a_limit_of_256_open_files(hard_limit):
     script = f"""
 import resource, sys, trivet_deploy
@@ -218,6 +220,7 @@ def test_servers_start_and_work_under_pyfakefs(tmp_path):
     "patch", ["from gevent import monkey; monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"]
 )
 @pytest.mark.parametrize("is_first", [True, False], ids=["before the import", "after the start"])
+@pytest.mark.unix("a store with a directory")
 def test_servers_work_with_green_threads(tmp_path, patch, is_first):
     script = f"""
 {patch if is_first else ""}
@@ -309,6 +312,7 @@ def has_ended(process):
         return True
 
 
+@pytest.mark.unix("a store with a directory")
 def test_new_servers_start_after_the_helper_has_been_killed(tmp_path):
     script = """
 import os, sys, time, redis, trivet_deploy
@@ -327,18 +331,6 @@ server.replace_by(trivet_deploy.LocalServer(server="embedded"))
 print(server.clean(), redis.Redis.from_url(trivet_deploy.embedded(sys.argv[1]).url).get("k").decode())
 """
     assert run_script(script, tmp_path) == ["False", "True", "True", "kept"]
-
-
-def test_windows_is_told_what_to_use():
-    script = """
-import sys, trivet_deploy
-sys.platform = "win32"
-try:
-    trivet_deploy.embedded
-except trivet_deploy.LocalServerError as error:
-    print(error)
-"""
-    assert " ".join(run_script(script)) == "Trivet needs Linux or macOS. On Windows, use WSL or its container image."
 
 
 def test_the_helper_is_a_python_whatever_the_executable_is():

@@ -15,7 +15,7 @@ from tests.support.processes import call, wait_until
 from trivet_deploy import LocalServerError, embedded
 from trivet_deploy.network import free_port, release_ports
 
-on_linux = pytest.mark.skipif(sys.platform != "linux", reason="it looks into another process")
+on_linux = pytest.mark.linux("a look into another process")
 
 
 def run_script(text, *arguments):

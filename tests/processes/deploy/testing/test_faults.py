@@ -19,6 +19,7 @@ from tests.support.processes import call, start_server, wait_until
 from tests.support.programs import require
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError, Node
 from trivet_deploy.faults import disk
+from trivet_deploy.servers.backends.backend import ProcessBackend
 
 pytestmark = pytest.mark.long
 
@@ -218,12 +219,13 @@ def test_a_cluster_that_is_down_refuses_only_keys(group, client):
     assert (first, type(refusal), last) == (b"a", redis.exceptions.ClusterDownError, 1)
 
 
-@pytest.mark.skipif(not disk.is_available(), reason="needs Linux")
 @on("server", "redis")
 def test_a_full_disk(group, client):
     def is_refused() -> bool:
         return "MISCONF" in str(client.pipeline(transaction=False).set("k", 1).execute(False)[0])
 
+    if isinstance(group.backend, ProcessBackend) and not disk.is_available():
+        pytest.skip("needs Linux, for the full disk of a process")
     with group.disk_full(node_of(group, "primary")):
         wait_until(is_refused, 20, "the node refuses writes")
     assert client.set("k", 2)

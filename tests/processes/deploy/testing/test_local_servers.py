@@ -145,8 +145,9 @@ def test_impossible_arguments_are_refused() -> None:
 
 @always_on_processes
 def test_a_server_that_cannot_start_shows_its_log(form) -> None:
+    server = LocalServer(server=form, settings={"maxmemory-policy": "sometimes"})
     with pytest.raises(LocalServerError, match=r"(?s)has ended during its start.*maxmemory-policy"):
-        LocalServer(server=form, settings={"maxmemory-policy": "sometimes"}).start()
+        server.start()
 
 
 def test_a_single_server_keeps_its_data_over_a_restart(form) -> None:
@@ -200,16 +201,15 @@ def test_sentinels_watch_a_cluster(form) -> None:
 @pytest.mark.parametrize(
     ("how", "server", "portable"),
     [
-        (signal.SIGKILL, "trivet", "0"),
-        (signal.SIGTERM, "trivet", "0"),
-        (signal.SIGINT, "trivet", "0"),
-        (signal.SIGKILL, "trivet", "1"),
-        (signal.SIGKILL, "redis-server", "1"),
+        ("SIGKILL", "trivet", "0"),
+        ("SIGTERM", "trivet", "0"),
+        ("SIGINT", "trivet", "0"),
+        ("SIGKILL", "trivet", "1"),
+        ("SIGKILL", "redis-server", "1"),
     ],
 )
-def test_nothing_is_left_if_the_owner_is_killed(
-    how: signal.Signals, server: str, portable: str, tmp_path: Path
-) -> None:
+@pytest.mark.unix("servers as processes")
+def test_nothing_is_left_if_the_owner_is_killed(how: str, server: str, portable: str, tmp_path: Path) -> None:
     if server != "trivet":
         require_redis_server()
     environment = {**os.environ, "TMPDIR": str(tmp_path), "TRIVET_PORTABLE": portable}
@@ -220,12 +220,13 @@ def test_nothing_is_left_if_the_owner_is_killed(
         assert owner.stdout.readline() == b"ready\n"
         started = [identify(each.pid) for each in psutil.Process(owner.pid).children(recursive=True)]
         assert len(started) >= 2, "the supervisor and the node"
-        owner.send_signal(how)
+        owner.send_signal(signal.Signals[how])
     wait_until(lambda: not any(each.is_running() for each in started), 20.0, "all processes have ended")
     assert list(tmp_path.iterdir()) == []
 
 
 @pytest.mark.long
+@pytest.mark.unix("servers as processes")
 def test_an_interrupted_start_leaves_nothing(tmp_path: Path) -> None:
     """The interruption arrives while the supervisor starts the servers, and the owner waits for their processes."""
     run = subprocess.run(
@@ -260,6 +261,7 @@ async def survive_a_killed_primary(cluster: LocalCluster, sleep: Callable[[float
 
 
 @pytest.mark.long
+@pytest.mark.unix("servers as processes")
 def test_close_deletes_the_files() -> None:
     with LocalServer():
         assert len(list(supervisor().folder.iterdir())) >= 1

@@ -59,6 +59,7 @@ def test_the_proxy_gives_up_in_virtual_time():
 
 @pytest.mark.long
 @pytest.mark.trivet_sentinels(proxy=True, sync=True, server="simulated")
+@pytest.mark.unix("the simulation")
 def test_the_marker_starts_a_proxy(trivet_sentinels):
     with client_of(trivet_sentinels) as client, trivet_sentinels.primary_killed():
         assert client.incr("count") == 1

@@ -32,6 +32,7 @@ async def server(tmp_path, monkeypatch, nursery):
     aof.close_unchanged(node.server)
 
 
+@pytest.mark.linux("fdatasync()")
 async def test_a_sync_fails_if_the_thread_has_received_the_error(server, monkeypatch):
     token, results = trio.lowlevel.current_trio_token(), []
 

@@ -3,6 +3,8 @@
 import ctypes
 import mmap
 
+import pytest
+
 from trivet_node.system.huge_pages import used_regions
 
 _MB = 1024 * 1024
@@ -33,6 +35,7 @@ def test_small_and_mostly_unused_regions_stay_as_they_are() -> None:
     assert used_regions(smaps.encode()) == []
 
 
+@pytest.mark.linux("/proc")
 def test_the_kernel_describes_memory_in_this_form() -> None:
     with mmap.mmap(-1, 8 * _MB, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS) as memory:
         memory.write(b"x" * len(memory))
