@@ -259,6 +259,7 @@ def test_the_file_of_an_old_redis_is_taken_over(tmp_path: Path) -> None:
         assert not (node.directory / "appendonly.aof").exists()
 
 
+@pytest.mark.linux("a full disk")
 def test_a_full_disk_refuses_writes_until_there_is_room(tmp_path: Path) -> None:
     with start_trivet_node(tmp_path, *OPTIONS, "--appendfsync", "no") as node:
         node.call("SET", "a", "1")

@@ -56,6 +56,7 @@ def test_a_malformed_name_is_an_error_of_one_request(tmp_path):
 
 
 @pytest.mark.skipif(resource.getrlimit(resource.RLIMIT_STACK)[1] != resource.RLIM_INFINITY, reason="a hard limit")
+@pytest.mark.linux("/proc")
 def test_releasing_memory_ends_if_new_mappings_lie_below_the_heap():
     command = ["sh", "-c", 'ulimit -s unlimited && exec "$@"', "sh", sys.executable, "-c", _RELEASE]
     assert int(subprocess.check_output(command, timeout=60)) < 100

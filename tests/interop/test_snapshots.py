@@ -278,6 +278,7 @@ def test_a_node_that_loads_says_so(tmp_path: Path) -> None:
         assert "loading:0" in node.call("INFO", "persistence").decode()
 
 
+@pytest.mark.linux("/proc")
 def test_a_child_ends_with_its_node(tmp_path: Path) -> None:
     with big_node(tmp_path, *SLOW_SAVES) as node:
         with socket.create_connection((HOST, node.port), 10) as connection:
@@ -307,6 +308,7 @@ def test_writes_stop_while_snapshots_fail(tmp_path: Path) -> None:
         assert node.call("SET", "a", "2") == b"OK"
 
 
+@pytest.mark.linux("a full disk")
 def test_a_full_disk_refuses_writes_until_there_is_room(tmp_path: Path) -> None:
     with start_trivet_node(tmp_path, "--save", "3600 1") as node:
         node.call("SET", "a", os.urandom(50_000))

@@ -5,9 +5,17 @@ from contextlib import contextmanager
 from pathlib import Path
 from unittest import mock
 
+import pytest
+
 from tests.support.tools import ROOT
-from trivet_deploy.cli import container as entry_point
 from trivet_deploy.model import container
+from trivet_wire.process.linux import IS_PORTABLE
+
+if IS_PORTABLE:
+    # It imports setproctitle, after which a fork crashes on macOS.
+    pytest.skip("needs Linux, for the entry point of the image", allow_module_level=True)
+
+from trivet_deploy.cli import container as entry_point
 
 
 class Volume:

@@ -23,6 +23,7 @@ STEPS = [
 ]
 
 
+@pytest.mark.linux("/proc")
 def test_a_secret_is_introduced_and_changed_under_writes(tmp_path):
     with nodes(tmp_path, 3, *PATIENT, "--slowlog-log-slower-than", "0", "--loglevel", "debug") as members:
         form_cluster(members)

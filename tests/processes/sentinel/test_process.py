@@ -57,6 +57,7 @@ def test_shutdown_ends_it_cleanly(tmp_path: Path) -> None:
         assert sentinel.process.wait(10) == 0
 
 
+@pytest.mark.linux("a second loopback address")
 def test_links_come_from_bind_source_addr(tmp_path: Path) -> None:
     with socket.create_server((HOST, 0)) as listener:
         monitor = f"sentinel monitor m {HOST} {listener.getsockname()[1]} 1"

@@ -44,6 +44,7 @@ def test_a_missing_file_is_an_error_unless_it_may_be_made(tmp_path: Path) -> Non
     assert os.listdir(tmp_path) == []
 
 
+@pytest.mark.linux("/proc")
 def test_the_lock_survives_replacements_and_uses_no_more_descriptors(lock: FileLock) -> None:
     lock.replace([b"first"])
     descriptors = os.listdir("/proc/self/fd")

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.linux("/proc")]
 
 # It hides the value of --password among its arguments, and prints its title and its short name.
 _PROGRAM = """

@@ -56,6 +56,7 @@ def test_a_sentinel_replaces_a_killed_primary(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["trivet", "redis-server"])
+@pytest.mark.linux("a full disk")
 def test_restore_ends_a_full_disk(name: str) -> None:
     with LocalServer(server=program(name)) as server:
         server.fill_disk(server.port)

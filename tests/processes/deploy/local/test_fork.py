@@ -15,7 +15,7 @@ import pytest
 from tests.support.processes import wait_until
 from trivet_deploy.servers.supervisor.processes import identify, running_since
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.linux("/proc")]
 
 # Starts programs as its arguments say, prints their process IDs, and runs until its input ends.
 STARTER = """

@@ -37,6 +37,7 @@ def test_a_process_is_identified_by_its_id_and_start_time(sleeper: subprocess.Po
     assert not ProcessId(sleeper.pid, process.start_ticks + 1).is_running()
 
 
+@pytest.mark.linux("/proc")
 def test_the_start_time_is_that_of_the_state_files_of_earlier_releases(sleeper: subprocess.Popen[bytes]) -> None:
     assert identify(sleeper.pid).start_ticks == int(Path(f"/proc/{sleeper.pid}/stat").read_text().split()[21])
 

@@ -161,6 +161,7 @@ def test_down_waits_for_the_first_append_only_file(launcher):
     assert "1 keys" in checked(run_trivet("aof", launcher.home() / "appendonlydir"), 0)
 
 
+@pytest.mark.linux("a full disk")
 def test_the_kit_restarts_a_node_on_a_full_disk_with_its_data():
     with LocalServer(settings={"appendonly": "no", "save": "3600 1"}) as server:
         assert call(server.port, "SET", "only", "here") == b"OK"

@@ -338,6 +338,7 @@ def test_a_plain_primary_gets_tls_and_other_ports_with_its_data(place: Place) ->
 
 
 @pytest.mark.needs("redis-server")
+@pytest.mark.linux("/proc")
 def test_a_plain_primary_with_a_password_on_free_ports(place: Place, tmp_path: Path) -> None:
     plain = [*TRIVET, "up", "--no-cluster", "--port", "0", "--sentinel-port", "0", "--dir", str(place.folder)]
     result = in_new_python([*plain, "--password", "a 'secret", "--detach"])

@@ -91,6 +91,7 @@ def test_the_system_log_gets_every_line(monkeypatch: pytest.MonkeyPatch, tmp_pat
     assert opened == [("mine", syslog.LOG_PID | syslog.LOG_NDELAY, syslog.LOG_LOCAL3)]
 
 
+@pytest.mark.linux("CPU affinity")
 def test_a_node_in_the_background_has_a_pid_file_and_a_log(tmp_path: Path) -> None:
     port = free_port()
     pid_file, log_file = tmp_path / "pid", tmp_path / "log"
@@ -140,6 +141,7 @@ def test_systemd_is_notified_and_a_signal_may_skip_the_save(tmp_path: Path, monk
             assert not (node.directory / "dump.rdb").exists()
 
 
+@pytest.mark.linux("a second loopback address")
 def test_a_crash_says_where_it_happened_and_a_replica_where_it_comes_from(tmp_path: Path) -> None:
     with start_trivet_node(tmp_path) as primary:
         options = ["--replicaof", f"{HOST} {primary.port}", "--bind-source-addr", "127.0.0.2"]

@@ -1,9 +1,9 @@
 """Subscribers that do not read, over real sockets: their buffers stay below the limit, which then closes them."""
 
-import os
 import socket
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests.support.processes import ServerProcess, read_replies, start_trivet_node, wait_until
@@ -61,5 +61,4 @@ def test_a_script_of_messages_is_cut_short_before_it_fills_the_memory(tmp_path: 
 
 
 def _resident_bytes(node: ServerProcess) -> int:
-    pages = int(Path(f"/proc/{node.pid}/statm").read_text().split()[1])
-    return pages * os.sysconf("SC_PAGE_SIZE")
+    return psutil.Process(node.pid).memory_info().rss
