@@ -93,7 +93,9 @@ if sys.platform == "win32":
         def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
             keys, kinds = self.get_map(), (selectors.EVENT_READ, selectors.EVENT_WRITE)
             readers, writers = ([key.fd for key in keys.values() if key.events & kind] for kind in kinds)
-            found = select_sockets(readers, writers, math.inf if timeout is None else max(timeout, 0))
+            # As for epoll, round up to milliseconds. Otherwise each of several close timers would need its own wait.
+            timeout_s = math.inf if timeout is None else math.ceil(max(timeout, 0) * 1000) / 1000
+            found = select_sockets(readers, writers, timeout_s)
             return [(keys[fd], kind) for kind, ready in zip(kinds, found, strict=True) for fd in ready]
 
     def new_selector() -> selectors.BaseSelector:
