@@ -5,6 +5,7 @@ import _thread
 import asyncio
 import contextlib
 import ctypes
+import io
 import json
 import os
 import re
@@ -13,6 +14,7 @@ import ssl
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import psutil
@@ -100,6 +102,16 @@ def test_each_command_has_help_or_says_what_to_use(capsys):
     assert {
         re.fullmatch(r"Error: `trivet (\w+)` needs .* On Windows, use .*", each)[1] for each in lines
     } == names - working
+
+
+def test_a_key_that_the_code_page_of_a_pipe_lacks_is_escaped(store):
+    output = io.TextIOWrapper(io.BytesIO(), "cp1252", write_through=True)
+    with ThreadPoolExecutor() as threads, Client.from_url(store.url) as client, contextlib.redirect_stdout(output):
+        status = threads.submit(run_here, "hotkeys", f"{HOST}:{store.port}")
+        while not status.done():
+            client.incr("\u952e")
+    assert status.result() == 0
+    assert rb"\u952e" in output.buffer.getvalue()
 
 
 @contextlib.contextmanager

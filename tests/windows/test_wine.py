@@ -48,6 +48,8 @@ def test_a_sample():
 
 
 # The numbers are somewhat below the true ones. They notice if whole groups of tests begin to be skipped.
+# On a busy machine, a system call under Wine takes milliseconds, and tests with short leases or long pipelines fail.
+@pytest.mark.alone
 @pytest.mark.release
 @pytest.mark.parametrize(
     ("area", "passed_min"), [("windows", 15), ("client", 900), ("deploy", 100), ("scripting", 100)]

@@ -1,5 +1,6 @@
 """Each Python under Wine imports this at its start. It makes up for what Wine 8 lacks and Windows has."""
 
+import _winapi
 import importlib.machinery
 import socket
 import sys
@@ -41,6 +42,8 @@ class _MendingFinder:
         return spec
 
 
+# `shutil` has another way to copy.
+del _winapi.CopyFile2
 socket.socket.setsockopt = _setsockopt
 sys.meta_path.insert(0, _MendingFinder)
 # A query of `platform` would call a function that Wine lacks. Without this module, it has other ways.
