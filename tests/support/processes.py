@@ -218,17 +218,21 @@ class ForkedServer(ServerProcess):
 
 
 class EmbeddedNode(ServerProcess):
-    """Takes the place of a node's process on Windows. Each start begins with an empty disk in memory."""
+    """Takes the place of a node's process on Windows. Its files are in memory."""
 
-    def start(self, timeout_s: float = START_TIMEOUT_S) -> None:
+    def __init__(self, command: Sequence[str], port: int, directory: Path) -> None:
         from trivet_deploy.testing.in_process.embedded.backend import EmbeddedBackend  # noqa: PLC0415 (it is slow)
 
-        self._backend = backend = EmbeddedBackend()
-        config = backend.folder() / "node/server.conf"
-        self._spec = ServerSpec("node", self.port, False, config, (*self.command[3:], "--dir", str(config.parent)))
-        backend.reserve_ports(0)
-        backend.write(config, "")
-        (self._instance,) = backend.start([self._spec])
+        super().__init__(command, port, directory)
+        self._backend = EmbeddedBackend()
+        self._config = self._backend.folder() / "node/server.conf"
+        self._backend.reserve_ports(0)
+        self._backend.write(self._config, "")
+
+    def start(self, timeout_s: float = START_TIMEOUT_S) -> None:
+        options = (*self.command[3:], "--dir", str(self._config.parent))
+        self._spec = ServerSpec("node", self.port, False, self._config, options)
+        (self._instance,) = self._backend.start([self._spec])
         wait_until(lambda: not self._instance.is_running() or self._answers(), timeout_s, "the node answers")
         assert self._instance.is_running(), self.log()
 
@@ -242,11 +246,13 @@ class EmbeddedNode(ServerProcess):
         self._instance.resume()
 
     def kill(self) -> None:
-        self._backend.close()
+        self._instance.kill()
 
     def stop(self) -> None:
         self._instance.stop()
-        self.kill()
+
+    def __exit__(self, *_: object) -> None:
+        self._backend.close()
 
 
 def start_server(

@@ -13,6 +13,7 @@ import socket
 import ssl
 import subprocess
 import sys
+import textwrap
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
@@ -258,7 +259,7 @@ def test_a_killed_helper_is_replaced_while_the_standard_library_is_patched():
             server.replace_by(trivet_deploy.LocalServer())
         print(redis.Redis.from_url(server.url).ping())
     """
-    assert run_program(script).split() == ["False", "True"]
+    assert subprocess.check_output([sys.executable, "-c", textwrap.dedent(script)]).split() == [b"False", b"True"]
 
 
 def test_scripts_have_integers_of_64_bits(store):
