@@ -9,7 +9,7 @@ from tests.support.client_checks import PATIENCE_S, around_one_fault, blocked_cl
 from tests.support.clusters import kit_cluster
 from tests.support.damage import SERVERS, damageable
 from tests.support.processes import require_redis_server, wait_until
-from tests.support.shells import SHELLS
+from tests.support.shells import USABLE_SHELLS
 from tests.support.tools import NEWER_SERVERS, newer_server
 from trivet_client import ConnectionLost, NearCache, TopologyChanged, WatchError
 from trivet_client.core.sources import ClusterSource
@@ -47,7 +47,7 @@ class Failover:
 
     def fail_over(self):
         call = self.cluster.call
-        wait_until(lambda: blocked_clients(self.victim) == len(SHELLS), PATIENCE_S, "the readers block")
+        wait_until(lambda: blocked_clients(self.victim) == len(USABLE_SHELLS), PATIENCE_S, "the readers block")
         offset = call(self.victim, "ROLE")[1]
         wait_until(lambda: call(self.heir, "ROLE")[4] >= offset, PATIENCE_S, "the replica has the data")
         getattr(self.cluster.group, self.fault)(self.victim)

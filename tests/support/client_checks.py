@@ -12,7 +12,7 @@ from typing import Any, Final
 import anyio
 
 from tests.support.processes import HOST, call, read_replies
-from tests.support.shells import SHELLS, Shell
+from tests.support.shells import USABLE_SHELLS, Shell
 from trivet_wire.connection import encode_request
 
 PATIENCE_S: Final = 20.0
@@ -71,7 +71,7 @@ def around_one_fault(fault: Callable[[], object], *checks: Callable[..., Awaitab
 
     A check gets its shell and an async function. That returns after all checks have called it and `fault` has run.
     """
-    barrier = threading.Barrier(len(checks) * len(SHELLS), fault, 2 * PATIENCE_S)
+    barrier = threading.Barrier(len(checks) * len(USABLE_SHELLS), fault, 2 * PATIENCE_S)
 
     def run(check: Callable[..., Awaitable[None]], shell: Shell) -> None:
         async def bounded() -> None:
@@ -86,7 +86,7 @@ def around_one_fault(fault: Callable[[], object], *checks: Callable[..., Awaitab
             raise
 
     with ThreadPoolExecutor(barrier.parties) as pool:
-        runs = [pool.submit(run, check, Shell(name)) for check in checks for name in SHELLS]
+        runs = [pool.submit(run, check, Shell(name)) for check in checks for name in USABLE_SHELLS]
     errors = [error for each in runs if (error := each.exception())]
     if errors:
         group = BaseExceptionGroup("checks have failed", errors)

@@ -21,6 +21,7 @@ import inspect
 import logging
 import math
 import re
+import sys
 from collections.abc import Awaitable, Callable, Generator, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, contextmanager
 from typing import Any, Final
@@ -34,6 +35,7 @@ from trivet_client.commands import Commands
 from trivet_client.commands.queued import QueuedCommands
 
 SHELLS: Final = ("trio", "asyncio", "uvloop", "sync")
+USABLE_SHELLS: Final = tuple(name for name in SHELLS if name != "uvloop" or sys.platform != "win32")
 
 _BLOCKING_PACKAGE: Final = "trivet_client.sync"
 _END: Final = object()

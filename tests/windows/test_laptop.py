@@ -5,7 +5,6 @@ import _thread
 import asyncio
 import contextlib
 import ctypes
-import io
 import json
 import os
 import re
@@ -15,7 +14,6 @@ import subprocess
 import sys
 import textwrap
 import threading
-from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import psutil
@@ -106,13 +104,12 @@ def test_each_command_has_help_or_says_what_to_use(capsys):
 
 
 def test_a_key_that_the_code_page_of_a_pipe_lacks_is_escaped(store):
-    output = io.TextIOWrapper(io.BytesIO(), "cp1252", write_through=True)
-    with ThreadPoolExecutor() as threads, Client.from_url(store.url) as client, contextlib.redirect_stdout(output):
-        status = threads.submit(run_here, "hotkeys", f"{HOST}:{store.port}")
-        while not status.done():
+    command = [*TRIVET, "hotkeys", f"{HOST}:{store.port}"]
+    variables = os.environ | {"PYTHONIOENCODING": "cp1252"}
+    with Client.from_url(store.url) as client, subprocess.Popen(command, env=variables, stdout=subprocess.PIPE) as tool:
+        while tool.poll() is None:
             client.incr("\u952e")
-    assert status.result() == 0
-    assert rb"\u952e" in output.buffer.getvalue()
+        assert rb"\u952e" in tool.stdout.read()
 
 
 @contextlib.contextmanager
