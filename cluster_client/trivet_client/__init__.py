@@ -6,6 +6,7 @@
 
 from trivet_client.client import BaseClient, Client, ClusterClient
 from trivet_client.connection import Connection, open_connection
+from trivet_client.core.health import Health, ShardHealth
 from trivet_client.core.near_cache import CacheStatistics
 from trivet_client.cursors import Rows
 from trivet_client.errors import (
@@ -22,7 +23,17 @@ from trivet_client.errors import (
     WatchError,
     WrongTypeError,
 )
-from trivet_client.events import CallEnded, ConnectionFailed, CredentialsFailed, Event, Gap, Retry, TopologyChanged
+from trivet_client.events import (
+    CallEnded,
+    ConnectionFailed,
+    CredentialsFailed,
+    Event,
+    Gap,
+    Retry,
+    ShardFailed,
+    ShardRecovered,
+    TopologyChanged,
+)
 from trivet_client.options import NearCache, OptionArguments, Options
 from trivet_client.pipeline import Pipeline
 from trivet_client.promise import Promise
@@ -57,12 +68,16 @@ __all__ = [
     "CacheStatistics",
     "Shard",
     "Topology",
+    "Health",
+    "ShardHealth",
     "key_slot",
     "Event",
     "CallEnded",
     "Retry",
     "TopologyChanged",
     "ConnectionFailed",
+    "ShardFailed",
+    "ShardRecovered",
     "Gap",
     "ClientError",
     "ServerError",

@@ -27,6 +27,7 @@ from trivet_client.commands.base import Key, V, unchanged
 from trivet_client.connection import Connection, open_connection
 from trivet_client.core.batch import Batch
 from trivet_client.core.calls import Call
+from trivet_client.core.health import Health, HealthCheck
 from trivet_client.core.machine import Refresh
 from trivet_client.core.near_cache import CacheStatistics
 from trivet_client.core.sources import ClusterSource, FixedSource, SentinelSource, Source
@@ -110,6 +111,20 @@ class BaseClient(BroadcastCommands[V], AcrossSlots[V], Scans[V], Cursors[V]):
         """Fetch the topology now, and return it."""
         return await self._dispatcher.refresh()
 
+    async def health(self, timeout_s: float = 1.0) -> Health:
+        """Ask each shard whether it serves, as a readiness check needs it. A failure is in the result, and not raised.
+
+        The shards have `timeout_s` to answer. A client that has never connected has that time once more to find them.
+        """
+        if not timeout_s > 0:
+            raise ValueError("timeout_s must be greater than 0")
+        shell = self._dispatcher.runtime.shell()
+        if self.topology is EMPTY:
+            await shell.run(Refresh(timeout_s))
+        check = HealthCheck(self._dispatcher.calls, self.options, timeout_s)
+        await shell.run(check)
+        return check.health
+
     @property
     def cache_statistics(self) -> CacheStatistics:
         """The hits, misses and size of the near cache."""
@@ -124,13 +139,14 @@ class BaseClient(BroadcastCommands[V], AcrossSlots[V], Scans[V], Cursors[V]):
         retry_timeout_s: float | None = None,
         use_near_cache: bool = True,
         fail_fast: bool | None = None,
+        fail_fast_after_s: float | None = None,
     ) -> Self:
         """Return a client with other options for its calls. It shares the connections of this one.
 
         None keeps the value of this client. Without `use_near_cache`, all reads go to a server.
         """
         given = {"read_from_replicas": read_from_replicas, "retry_lost": retry_lost, "retry_timeout_s": retry_timeout_s}
-        given["fail_fast"] = fail_fast
+        given |= {"fail_fast": fail_fast, "fail_fast_after_s": fail_fast_after_s}
         changes: dict[str, Any] = {name: value for name, value in given.items() if value is not None}
         view = copy.copy(self)
         view.options = evolve(self.options, near_cache=self.options.near_cache if use_near_cache else None, **changes)

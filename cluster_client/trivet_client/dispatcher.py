@@ -10,8 +10,8 @@ from trivet_client.clock import monotonic
 from trivet_client.core.batch import Batch
 from trivet_client.core.cached_batch import CachedBatch
 from trivet_client.core.calls import Call, CallMaker, TransactionCall
+from trivet_client.core.fail_fast import FailFastBatch
 from trivet_client.core.machine import Machine, Refresh
-from trivet_client.core.outages import FailFastBatch
 from trivet_client.core.sources import Source
 from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionLost, ServerError
 from trivet_client.events import CallEnded, report
@@ -22,6 +22,9 @@ from trivet_client.topology import EMPTY, Topology
 
 class Dispatcher:
     """The options of calls, and the connections that they use."""
+
+    # The value of `CallEnded.recipe`.
+    recipe: str | None = None
 
     def __init__(self, source: Source, options: Options, rng: random.Random) -> None:
         self.options = options
@@ -101,5 +104,6 @@ class Dispatcher:
                 error=error,
                 database=self.options.database,
                 common_command=names.pop() if len(names) == 1 else None,
+                recipe=self.recipe,
             )
             report(event, self.options.on_event)

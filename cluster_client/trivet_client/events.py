@@ -6,6 +6,7 @@ from typing import Final
 
 from attrs import frozen
 
+from trivet_client.callbacks import not_async
 from trivet_client.topology import Topology
 from trivet_wire.addresses import Address
 
@@ -30,6 +31,8 @@ class CallEnded:
     database: int = 0
     # The name of all the commands, or None if they differ.
     common_command: str | None = None
+    # The recipe that has made the call, with its step, such as `WorkQueue.enqueue`.
+    recipe: str | None = None
 
 
 @frozen
@@ -59,6 +62,26 @@ class ConnectionFailed:
 
 
 @frozen
+class ShardFailed:
+    """A shard has been suspect or down for a second. The client notices that only when it uses the shard."""
+
+    # None if the client knows no primary.
+    primary: Address | None
+    cause: str
+
+
+@frozen
+class ShardRecovered:
+    """The shard of a `ShardFailed` has been well again for a second."""
+
+    primary: Address
+    # The primary that `ShardFailed` has named.
+    failed_primary: Address | None
+    # The time until the client has found the shard well.
+    duration_s: float
+
+
+@frozen
 class CredentialsFailed:
     """The function `credentials` has failed, or a server has refused its result on an open connection."""
 
@@ -73,7 +96,7 @@ class Gap:
 
 
 # What the option `on_event` receives. No event contains a key or a value.
-Event = CallEnded | Retry | TopologyChanged | ConnectionFailed | CredentialsFailed | Gap
+Event = CallEnded | Retry | TopologyChanged | ConnectionFailed | ShardFailed | ShardRecovered | CredentialsFailed | Gap
 
 
 def report(event: Event, hook: Callable[[Event], object] | None) -> None:
@@ -88,12 +111,17 @@ def report(event: Event, hook: Callable[[Event], object] | None) -> None:
             LOGGER.info("New topology with the primaries %s", ", ".join(map(str, event.topology.primaries)))
         case ConnectionFailed():
             LOGGER.warning("Connection to %s failed: %s. The client reconnects when needed", event.address, event.cause)
+        case ShardFailed():
+            shard = f"The shard of {event.primary}" if event.primary else "A shard without a known primary"
+            LOGGER.warning("%s is unavailable: %s. Its calls wait, or use their fallback", shard, event.cause)
+        case ShardRecovered():
+            LOGGER.warning("The shard of %s serves again, after %.1f s", event.primary, event.duration_s)
         case CredentialsFailed():
             LOGGER.warning("No new credentials: %s. The client will call the function again", event.cause)
         case Gap():
             LOGGER.warning("A subscription may have missed messages: %s. It receives again", event.cause)
     if hook is not None:
         try:
-            hook(event)
+            not_async("on_event", hook(event))
         except Exception:
             LOGGER.exception("The on_event hook failed. The client continues")

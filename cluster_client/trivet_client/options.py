@@ -1,12 +1,12 @@
 """The options of a client, and the forms in which users give addresses."""
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from inspect import iscoroutinefunction
 from ssl import SSLContext
 from typing import Any, Final, Literal, TypedDict
 
 from attrs import Attribute, Factory, field, fields_dict, frozen, validators
 
+from trivet_client.callbacks import plain_function
 from trivet_client.events import Event
 from trivet_wire.addresses import Address, parse_address
 
@@ -22,6 +22,7 @@ NAMES_OF_REDIS_PY: Final = {
     "db": "database",
     "socket_timeout": "response_timeout_s",
     "socket_connect_timeout": "connect_timeout_s",
+    "health_check_interval": "health_check_interval_s",
     "max_connections": "max_connections_per_node",
 }
 
@@ -84,8 +85,8 @@ def _function(_options: object, attribute: "Attribute[Any]", value: object) -> N
 
 
 def _plain_function(_options: object, attribute: "Attribute[Any]", value: object) -> None:
-    if value is not None and (not callable(value) or iscoroutinefunction(value)):
-        raise TypeError(f"{attribute.name} must be a function that is not async")
+    if value is not None:
+        plain_function(attribute.name, value)
 
 
 def _none_or(kind: type) -> Callable[[object, "Attribute[Any]", object], None]:
@@ -108,9 +109,11 @@ class OptionArguments(TypedDict, total=False):
     retry_lost: RetryLost
     retry_timeout_s: float
     fail_fast: bool
+    fail_fast_after_s: float
     max_waiting_calls: int
     connect_timeout_s: float
     response_timeout_s: float
+    health_check_interval_s: float
     max_connections_per_node: int
     credentials: Callable[[], Credentials | Awaitable[Credentials]] | None
     credentials_refresh_s: float
@@ -140,20 +143,25 @@ class Options:
     retry_timeout_s           the time for one call, with its transfer, redirections, failovers and lost connections.
                               The default is 10 seconds, or `response_timeout_s` if that is longer; 0 allows one
                               attempt. The time that a command such as BLPOP is meant to block does not count, nor the
-                              time in which a long pipeline advances.
+                              time in which a long pipeline advances. While the shard is well, the time in which the
+                              application blocks its event loop does not count either.
     fail_fast                 after one call has waited in vain for a shard, further calls to it raise
                               ClusterUnavailable at once, until a probe in the background gets an answer. The probe
                               follows a failover, and ends if nobody has wanted the shard for a minute. Reads still go
                               to replicas if they may.
+    fail_fast_after_s         with `fail_fast`, only one call waits for a shard for its whole `retry_timeout_s`. The
+                              others have waited in vain after this time.
     max_waiting_calls         the most calls that wait for one shard while it is suspect or down. A pipeline counts as
                               one. Further calls raise ClusterUnavailable at once.
     connect_timeout_s         the time to connect to a node, and again for each step of the login. The lookup of a host
                               name can take 15 seconds more.
     response_timeout_s        a connection counts as broken if the server is silent for this long while a reply is
                               due. A read keeps waiting for a primary that is only busy, so that it does not run twice.
+    health_check_interval_s   a call takes a new connection in place of one that has been idle for this long, which a
+                              gateway or firewall may have forgotten; 0: never
     max_connections_per_node  the most connections for commands to one node. Blocking commands, searches, WATCH and WAIT
-                              need one each, and wait at this limit. All other calls share one, which is always
-                              available.
+                              need one each, and wait at this limit. All other calls share one, and the confirmed writes
+                              of recipes another. These two are always available.
     credentials               a function that returns (username, password) within 30 seconds. A plain one runs in a
                               thread, and an async one in the client's event loop, or by asyncio.run() if the client
                               blocks. All connections share its result. The client calls it again when a server refuses
@@ -180,6 +188,8 @@ class Options:
         default=Factory(lambda self: max(10.0, self.response_timeout_s), takes_self=True), validator=validators.ge(0)
     )
     fail_fast: bool = False
+    fail_fast_after_s: float = field(default=1.0, validator=validators.ge(0))
+    health_check_interval_s: float = field(default=0.0, validator=validators.ge(0))
     max_waiting_calls: int = field(default=100_000, validator=validators.ge(1))
     max_connections_per_node: int = field(default=1024, validator=validators.ge(1))
     credentials: Callable[[], Credentials | Awaitable[Credentials]] | None = field(

@@ -41,6 +41,7 @@ _PARAMETERS: Final[dict[str, Callable[[str], Any]]] = {
     **dict.fromkeys(("username", "password", "client_name"), str),
     **dict.fromkeys(("database", "protocol", "max_connections_per_node", "max_waiting_calls"), int),
     **dict.fromkeys(("retry_timeout_s", "connect_timeout_s", "response_timeout_s"), float),
+    **dict.fromkeys(("fail_fast_after_s", "health_check_interval_s"), float),
     **dict.fromkeys(("read_from_replicas", "fail_fast", "ssl_check_hostname"), _boolean),
     **dict.fromkeys(("sentinel_username", "sentinel_password", "ssl_ca_certs", "ssl_certfile", "ssl_keyfile"), str),
     **dict.fromkeys(("ssl_ca_path", "ssl_ca_data", "ssl_password", "ssl_ciphers"), str),
@@ -51,7 +52,6 @@ _PARAMETERS: Final[dict[str, Callable[[str], Any]]] = {
 }
 # The options of redis-py that cause a warning, with the reason. One that would change replies or security is an error.
 _IGNORED: Final = {
-    "health_check_interval": "the client notices a closed connection by itself, and sends TCP keep-alive probes",
     "socket_keepalive_options": "the client sends TCP keep-alive probes after 15 seconds",
     **dict.fromkeys(("retry", "retry_on_timeout", "retry_on_error"), "retry_lost and retry_timeout_s govern retries"),
     **dict.fromkeys(("timeout", "pool_class"), "the client has no pool, and retry_timeout_s limits each call"),

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from types import SimpleNamespace
 from urllib.parse import quote
 
+import anyio
 import pytest
 
 from tests.support.certificates import Certificates
@@ -15,7 +16,8 @@ from tests.support.client_checks import kill_clients
 from tests.support.moving_slot import MovingSlot
 from tests.support.processes import HOST, call, free_port, wait_until
 from tests.support.servers import STARTERS, running_servers
-from trivet_client import Address, AuthenticationError, ClusterUnavailable, Options
+from tests.support.tcp_proxy import Break, TcpProxy, unchanged
+from trivet_client import Address, AuthenticationError, ClusterUnavailable, Options, ServerError
 
 pytestmark = pytest.mark.long
 
@@ -115,9 +117,7 @@ def test_arguments_replace_the_options_of_a_url(shell):
     assert client.options == Options(password="pw", database=4, response_timeout_s=1.5)
 
 
-@pytest.mark.parametrize(
-    "name", ["health_check_interval", "retry_on_timeout", "retry_on_error", "socket_keepalive", "sentinel_password"]
-)
+@pytest.mark.parametrize("name", ["retry_on_timeout", "retry_on_error", "socket_keepalive", "sentinel_password"])
 def test_an_option_without_effect_causes_a_warning(shell, name):
     with pytest.warns(UserWarning, match=f"ignores the option {name}: ") as caught:
         client = shell.Client.from_url(f"redis://localhost?{name}=0")
@@ -191,3 +191,34 @@ async def test_a_user_who_may_not_ask_for_the_topology_is_told_so(shell, cluster
 async def test_a_server_without_a_password_accepts_any(shell, server, protocol):
     async with shell.Client(*server.address, password="needless", protocol=protocol) as client:
         assert await client.incr("n") == 1
+
+
+@pytest.mark.parametrize("resets", [True, False], ids=["reset", "silence"])
+async def test_no_write_is_lost_on_an_idle_connection_that_a_gateway_has_forgotten(shell, server, resets):
+    def filters(_host):
+        def forward(data):
+            if forward not in known and resets:
+                raise Break
+            return data if forward in known else b""
+
+        known.append(forward)
+        return forward, unchanged
+
+    known = []
+    with TcpProxy(server.port, filters) as gateway:
+        url = f"redis://{server.address[0]}:{gateway.port}?socket_connect_timeout=60&health_check_interval="
+        async with shell.Client.from_url(f"{url}0.05") as client:
+            for count in (1, 2):
+                assert await client.incr("n") == count
+                assert await client.blpop("list", 0.01) is None
+                known.clear()
+                await anyio.sleep(0.07)
+        async with shell.Client.from_url(f"{url}600") as client:
+            assert [await client.incr("n"), await client.incr("n"), len(known)] == [3, 4, 1]
+
+
+async def test_a_client_for_one_server_says_that_it_has_met_a_cluster(shell, cluster):
+    async with shell.Client(*cluster.startup_nodes[0]) as client:
+        with pytest.raises(ServerError, match=r"^MOVED \d+ .*has not run.*use ClusterClient"):
+            for key in "abc":
+                await client.incr(key)

@@ -8,6 +8,7 @@ import random
 import hiredis
 
 from trivet_client.core.machine import Machine
+from trivet_client.core.stalls import Stalls
 
 # The longest delay of bytes in one direction.
 DELAY_S = 0.002
@@ -70,6 +71,7 @@ class VirtualHost:
         self._agenda = []
         self._numbers = itertools.count()
         self._tick_at = math.inf
+        self.stalls = Stalls()
         self.machine = Machine(self, source, options, self.rng)
 
     def at(self, time, function, *arguments):

@@ -9,8 +9,11 @@ sessions         after a lost reply, asks a shard with synchronous replication w
 bookmarks        after a break, asks a primary what a watch or a subscription has missed
 near_cache       replies that the server promises to invalidate
 cached_batch     a batch that uses the near cache
-outages          a batch that fails at once while its shard is unavailable
 subscriber       keeps a subscription on the right nodes; `feeds` has the links that all subscriptions share
+fail_fast        a batch that does not wait long for a shard that is unavailable
+outages          when a shard counts as failed or recovered, for events and the log
+health           asks all shards whether they serve
+stalls           the times in which the application has kept the client from running
 raw_link         a connection that a caller drives itself
 scan             which nodes a scan must still visit while slots move
 discovery        when to fetch the topology; `sources` says how
@@ -18,6 +21,7 @@ membership       tells the client's own cluster from another one
 router           chooses the node for a command
 calls            a command with its keys and attempts; `command_table` and `known_commands` find the keys
 nodes            the connections to each server
+group_commit     a link on which one WAIT confirms the writes of many callers
 login            when to call the user's function for credentials, and new tokens for open links
 link             one connection: requests out, replies in; `handshake` opens it
 """

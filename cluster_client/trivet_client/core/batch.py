@@ -9,6 +9,7 @@ on that node keep away from the link that all callers share, and there are only 
 
 The batch ends `retry_timeout_s` after its start, or after the last part of a long pipeline that has succeeded. Time in
 which the server rightly blocks a command does not count. The timeout of such a command runs on between the rounds.
+The application's stalls do not count either, except while the shard is known to have a fault.
 
 If a link with a session breaks, its parts stay in the round until `sessions` has found out what has run.
 
@@ -26,18 +27,20 @@ from trivet_client.arguments import pack_command
 from trivet_client.core import order
 from trivet_client.core.bookmarks import ask_for_busy_notices, ask_for_commands
 from trivet_client.core.calls import Call, Decision, WaitCall
+from trivet_client.core.group_commit import CommitLink, ConfirmedExchange
 from trivet_client.core.link import TICK_S, Exchange, Link
 from trivet_client.core.machine import CLOSED, Job, Machine
 from trivet_client.core.router import retry_later
 from trivet_client.core.sessions import opening, receipts, resumption
 from trivet_client.core.sessions.session import CoveredExchange, Session
 from trivet_client.core.shards import NOT_PRIMARY_CODES, State
-from trivet_client.errors import ConnectionRejected, ServerError, describe, server_error
+from trivet_client.errors import ClusterUnavailable, ConnectionRejected, ServerError, describe, server_error
 from trivet_client.events import Retry
 from trivet_client.options import Options
 from trivet_client.topology import EMPTY
 from trivet_wire.addresses import Address
 from trivet_wire.reply_reader import ErrorReply
+from trivet_wire.units import MS_PER_S
 
 _ASKING: Final = pack_command(("ASKING",))
 _CALLS_PER_PART: Final = 500
@@ -47,6 +50,12 @@ _RETURN: Final = Decision.RETURN
 _REFUSAL_CODES: Final = frozenset({"OOM", "BUSY", "MISCONF", "NOREPLICAS", "NOPERM", "NOAUTH", "NOSCRIPT", "EXECABORT"})
 _BREAKS_MAX: Final = 5
 _LONGEST_PATIENCE_S: Final = 60.0
+# A recipe's server recognizes a repeated step only until ten seconds after its deadline (`repeat_window_ms`).
+_LATEST_REPETITION_S: Final = 5.0
+
+
+class ShardSkipped(ClusterUnavailable):
+    """A call that `has_alternative` has not waited for its shard."""
 
 
 class Batch(Job):
@@ -74,11 +83,10 @@ class Batch(Job):
         timeout_s = self._options.retry_timeout_s or math.inf
         self._deadline = now + timeout_s
         machine.jobs[self] = None
-        if timeout_s < TICK_S:
-            machine.host.tick_by(self._deadline)
+        # Only a tick that is due before the deadline shows a stall in time.
+        machine.host.tick_by(now + (TICK_S if timeout_s > 2 * TICK_S else timeout_s / 2))
         if machine.router.fetched is EMPTY:
             machine.discovery.request()
-            machine.host.tick_by(now + TICK_S)
         else:
             self._send_round()
 
@@ -86,11 +94,20 @@ class Batch(Job):
         if self._is_waiting:
             self._count_wait(now)
         if now >= self._deadline + self._block_s:
+            if now < (later := self._deadline + self._block_s + self._stalled_s(now)):
+                return later
             is_sent = any(exchange.is_sent for exchange in self._parts)
             self._abort(_TOO_LATE if is_sent else self.machine.cause_of_delay(_TOO_LATE))
         elif self._block_s and len(self._tried) == 1:
             self._credit_waiting(now)
         return self._deadline + self._block_s
+
+    def _stalled_s(self, now: float) -> float:
+        """Return by how much the application's stalls postpone the deadline."""
+        faults = (each for each in map(self.machine.shards.obstacle, self._open) if each and each.state != State.WELL)
+        until = min((shard.since for shard in faults), default=now)
+        stalled_s = self.machine.host.stalls.between_s(self._deadline - self._options.retry_timeout_s, until)
+        return min(stalled_s, _LATEST_REPETITION_S) if any(call.may_have_written for call in self._open) else stalled_s
 
     def is_endless(self) -> bool:
         return self._block_s == math.inf
@@ -144,10 +161,18 @@ class Batch(Job):
 
     def _wait(self) -> None:
         self._is_waiting = True
-        if self.machine.shards.join(self, self._open, self._deadline):
-            self.machine.park(self)
+        machine, first = self.machine, self._open[0]
+        reads = filter(machine.router.replicas_for, self._open if self._options.read_from_replicas else ())
+        if first.has_alternative and not first.may_have_written and machine.shards.obstacle(first):
+            first.decision, first.outcome = _RETURN, ShardSkipped(first.last_cause)
+            self.finish()
+        elif machine.shards.join(self, self._open, self._next_tick_at(), reads):
+            machine.park(self)
         else:
             self._give_up(f"now, because max_waiting_calls ({self._options.max_waiting_calls}) wait for its shard")
+
+    def _next_tick_at(self) -> float:
+        return self._deadline
 
     def _stop_waiting(self) -> None:
         self.machine.unpark(self)
@@ -182,7 +207,7 @@ class Batch(Job):
         if self.rounds:
             self._shorten_block(now - self._round_started_at)
         self._round_started_at = now
-        if now >= self._deadline:
+        if now >= self._deadline and now >= self._deadline + self._stalled_s(now):
             self._abort(_TOO_LATE)
             return
         self._tried = self._open
@@ -242,15 +267,15 @@ class Batch(Job):
         machine = self.machine
         candidates = [machine.router.replicas_for(call) for call in calls]
         on_primary = {call.slot for call, replicas in zip(calls, candidates, strict=True) if not replicas}
-        if self.rounds > 1 or None in on_primary or (on_primary and not machine.clustered):
-            return calls
+        needs_primary = None in on_primary or bool(on_primary and not machine.clustered)
         chosen: dict[tuple[Address, ...], Address | None] = {}
         groups: dict[Address | None, list[Call]] = {}
         for call, replicas in zip(calls, candidates, strict=True):
-            if replicas not in chosen:
-                healthy = [each for each in replicas if not machine.nodes.is_suspect(each, self._round_started_at)]
-                chosen[replicas] = machine.rng.choice(healthy) if healthy else None
-            groups.setdefault(None if call.slot in on_primary else chosen[replicas], []).append(call)
+            # The call keeps this mark, because the write that it must see can be missing from a later round.
+            call.primary_only = needs_primary or call.slot in on_primary
+            if not call.primary_only and replicas not in chosen:
+                chosen[replicas] = self._choose_replica(call, replicas)
+            groups.setdefault(None if call.primary_only else chosen[replicas], []).append(call)
         for address, group in groups.items():
             if address is None:
                 continue
@@ -259,6 +284,14 @@ class Batch(Job):
             else:
                 self._submit(machine.nodes.shared(address, replica_reads=True), group, 0.0)
         return groups.get(None, ())
+
+    def _choose_replica(self, call: Call, replicas: Sequence[Address]) -> Address | None:
+        """A repeated read goes to the primary, unless it would have to wait there."""
+        machine, now = self.machine, self._round_started_at
+        usable = [each for each in replicas if self.rounds == 1 and not machine.nodes.is_suspect(each, now)]
+        if not usable and machine.shards.obstacle(call):
+            usable = [each for each in replicas if machine.nodes.serves_reads(each, now)]
+        return machine.rng.choice(usable) if usable else None
 
     def _send(self, address: Address | None, calls: Sequence[Call], block_s: float) -> None:
         if address is None:
@@ -272,6 +305,10 @@ class Batch(Job):
                 self._submit(link, calls[:-1], sum(call.block_s for call in calls[:-1]))
                 calls = calls[-1:]
             self._submit(link, calls, block_s)
+        elif (confirmation := calls[0].confirmation) is not None:
+            self._block_s = confirmation.timeout_ms / MS_PER_S
+            link = self.machine.nodes.committing(address, confirmation.replicas, len(calls[0].request))
+            self._submit(link, calls, 0.0, ConfirmedExchange)
         elif self.rounds > 1:
             self._submit(self._link_for_repetition(address, calls), calls, 0.0)
         else:
@@ -300,11 +337,19 @@ class Batch(Job):
             call.decision = retry_later(call, cause)
 
     def _borrow(self, address: Address, replica_reads: bool = False) -> Link:
-        link = self.machine.nodes.borrow(address, replica_reads)
+        link = self.machine.nodes.borrow(address, replica_reads, self._move)
         self._borrowed += (link,)
         # The link may wait for the limit of connections, and then nothing else causes a tick.
         self.machine.host.tick_by(self._round_started_at + TICK_S)
         return link
+
+    def _move(self, waiting: Link, spare: Link) -> None:
+        self._borrowed = tuple(spare if link is waiting else link for link in self._borrowed)
+        for exchange, (link, calls) in list(self._parts.items()):
+            if link is waiting:
+                waiting.withdraw(exchange)
+                self._submit(spare, calls, exchange.block_s, type(exchange))
+                del self._parts[exchange]
 
     def _submit(self, link: Link, calls: Sequence[Call], block_s: float, kind: type[Exchange] = Exchange) -> None:
         if self.rounds > 1 and not (calls := self._without_endless(calls, link.address)):
@@ -331,6 +376,9 @@ class Batch(Job):
             self._block_s = max(self._block_s, block_s)
             self._ask_for_ids(link, calls)
         exchange = kind(b"".join(requests), count, self._part_ended, block_s)
+        if kind is ConfirmedExchange:
+            assert isinstance(exchange, ConfirmedExchange) and calls[0].confirmation is not None
+            exchange.confirmation = calls[0].confirmation
         self._parts[exchange] = (link, calls)
         link.submit(exchange)
 
@@ -377,6 +425,8 @@ class Batch(Job):
     def _part_ended(self, exchange: Exchange) -> None:
         link, calls = self._parts[exchange]
         replies = exchange.replies
+        if type(link) is CommitLink and link.holds(exchange):
+            return
         if len(replies) == len(calls) == exchange.count and ErrorReply not in map(type, replies):
             for index, call in enumerate(calls):
                 call.outcome = replies[index]
@@ -487,6 +537,9 @@ class Batch(Job):
             self._refuse([call], f"{link.address} answered {str(error)!r}")
         elif error.code in _REFUSAL_CODES:
             _reject(call, server_error(error))
+        elif error.code in ("MOVED", "ASK") and not self.machine.clustered and call.node is None:
+            advice = "the command has not run, because this server is a node of a cluster: use ClusterClient"
+            call.outcome = ServerError(f"{error} ({advice})")
         else:
             call.outcome = server_error(error)
 
@@ -581,7 +634,7 @@ class Batch(Job):
             if isinstance(exchange, CoveredExchange):
                 resumption.withdraw(exchange)
             earlier_cause = f", before: {calls[0].last_cause}" if calls[0].last_cause else ""
-            present_cause = cause if link.is_opened else "max_connections_per_node is reached"
+            present_cause = cause if link.is_opened else "no connection became free (see max_connections_per_node)"
             if exchange.failure is not None:
                 earlier_cause = f", before: {describe(exchange.failure)}"
             exchange.failure = TimeoutError(present_cause + earlier_cause)
@@ -609,7 +662,7 @@ class Batch(Job):
 
 
 def _reject(call: Call, error: Exception) -> None:
-    if call.may_have_run and not call.info.reads_only:
+    if call.may_have_written:
         call.last_cause = f"{call.last_cause}, then {error}"
         order.give_up(call, "was refused")
     else:

@@ -60,6 +60,16 @@ class Decision(enum.Enum):
     RETRY_LATER = enum.auto()
 
 
+class Confirmation:
+    """The replicas that must have a call's write (see `group_commit`). `reply` is that of WAIT, or 0 without one."""
+
+    reply: Reply = 0
+
+    def __init__(self, replicas: int, timeout_ms: int) -> None:
+        self.replicas = replicas
+        self.timeout_ms = timeout_ms
+
+
 class Call:
     """One command. `slot` is None if any primary can run it. Defaults are in the class, so that a call is cheap."""
 
@@ -83,6 +93,9 @@ class Call:
     asking_at: Address | None = None
     # One of the copies of a command for all primaries. They do not depend on each other.
     is_broadcast = False
+    confirmation: Confirmation | None = None
+    # A key on another shard would do as well. So the call raises ShardSkipped in place of waiting for its shard.
+    has_alternative = False
     attempts = 0
     redirections = 0
     last_cause = ""
@@ -117,6 +130,10 @@ class Call:
     @property
     def may_run_long(self) -> bool:
         return self.name in _LONG_COMMANDS
+
+    @property
+    def may_have_written(self) -> bool:
+        return self.may_have_run and not self.info.reads_only
 
     @property
     def may_be_retried(self) -> bool:

@@ -125,7 +125,8 @@ class Discovery:
             # The last server has time to connect, and as much to answer.
             lookup_s = max((link.lookup_s for link in self._asked.values()), default=0.0)
             started_at = max(self._asked_at + lookup_s, self._nodes.login.delayed_until)
-            return started_at + 2 * self._nodes.options.connect_timeout_s
+            stalled_s = self._host.stalls.between_s(started_at, self._host.now())
+            return started_at + stalled_s + 2 * self._nodes.options.connect_timeout_s
         if self._pause_s < math.inf:
             return self._ended_at + self._pause_s
         return math.inf if self.topology is EMPTY else self._ended_at + self._source.refresh_every_s

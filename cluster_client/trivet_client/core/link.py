@@ -16,6 +16,7 @@ from typing import Any, Final, Protocol
 
 from trivet_client.arguments import pack_command
 from trivet_client.core.handshake import Handshake, Purpose, handshake
+from trivet_client.core.stalls import Stalls
 from trivet_client.errors import AuthenticationError, ConnectionRejected
 from trivet_client.events import Event
 from trivet_client.options import Credentials, Options
@@ -41,6 +42,8 @@ OnCredentials = Callable[[Credentials | Exception], None]
 
 class Host(Protocol):
     """What the core needs from a shell. Only read_now() calls back into the core before it returns."""
+
+    stalls: Stalls
 
     def now(self) -> float:
         """Return monotonic seconds."""
@@ -166,8 +169,11 @@ class Link:
         self.heartbeat = PING
         # Why the link is closed. None if the client has closed it without a fault.
         self.failure: Exception | None = None
-        # The last time at which bytes arrived.
-        self.heard_at = 0.0
+        # The last time at which bytes arrived, and about the last at which requests left.
+        self.heard_at = self.sent_at = 0.0
+        # The socket has not yet taken all requests that count as sent.
+        self.is_writing = False
+        self.on_ready: Callable[[Link], None] = lambda _: None
         self.on_close: list[Callable[[Link], None]] = []
         # Sees each reply after the handshake, and returns whether it takes it. Without one, pushes are dropped.
         self.intercept: Callable[[Reply], bool] | None = None
@@ -292,6 +298,9 @@ class Link:
             limit_s = self.response_timeout_s
         else:
             limit_s = self.options.connect_timeout_s + (self.lookup_s if self._handshake is None else 0.0)
+        if self.is_writing or self._handshake is None:
+            # The next step was ours. Otherwise the server has had the whole request, also during a stall.
+            limit_s += self._host.stalls.between_s(self._progress_at, now)
         if self.overdue_s(now) >= limit_s:
             self.close(TimeoutError("no reply in time"))
 
@@ -314,6 +323,7 @@ class Link:
             return b""
         if not sent:
             self._start_waiting()
+        self.sent_at = self._progress_at
         parts = []
         size = 0
         session = self.session
@@ -334,7 +344,7 @@ class Link:
 
     def drained(self) -> None:
         """Note that a full socket takes bytes again: the server reads a long request."""
-        self._progress_at = self._host.now()
+        self._progress_at, self.is_writing = self._host.now(), False
 
     def received(self, data: bytes) -> None:
         progress_at = self._progress_at
@@ -403,6 +413,7 @@ class Link:
         except StopIteration:
             self.is_ready = True
             self._login.accepted(self)
+            self.on_ready(self)
         except AuthenticationError as error:
             self._awaits_credentials = True
             self._login.refused(self, error.with_traceback(None))

@@ -249,17 +249,19 @@ class Refresh(Job):
         self._timeout_s = timeout_s
 
     def start(self, machine: Machine) -> None:
-        self._deadline = machine.host.now() + (self._timeout_s or math.inf)
+        self._started_at = machine.host.now()
+        self._deadline = self._started_at + (self._timeout_s or math.inf)
         self._earlier_searches = machine.discovery.searches_started
         super().start(machine)
         machine.discovery.request(0)
         machine.host.tick_by(self._deadline)
 
     def tick(self, now: float) -> float:
-        if now >= self._deadline:
+        deadline = self._deadline + self.machine.host.stalls.between_s(self._started_at, now)
+        if now >= deadline:
             self.failure = ClusterUnavailable(self.machine.cause_of_delay(str(self.failure)))
             self.finish()
-        return self._deadline
+        return deadline
 
     def search_ended(self, has_changed: bool) -> None:
         discovery = self.machine.discovery

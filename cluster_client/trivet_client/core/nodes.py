@@ -1,17 +1,21 @@
 """The links to each server.
 
-shared      one for each purpose; all ordinary calls use it at the same time
+shared      one for each purpose; all ordinary calls use it at the same time. Confirmed writes have their own
 borrowed    for one caller at a time: blocking commands, searches, WATCH, WAIT. Limited, and used again
 dedicated   for one owner until it closes: the feed of all subscriptions, and raw connections
+
+A crowd of borrowers gets its links gradually, because hundreds of TLS handshakes at once would all time out. Each waits
+with a link that is not opened yet, until that one may open or another borrower gives back an open one.
 
 A blocked link is rightly silent. To learn whether its server lives, the shared link sends heartbeats meanwhile.
 """
 
 import math
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Iterable
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
+from trivet_client.core.group_commit import CommitLink
 from trivet_client.core.handshake import Purpose
 from trivet_client.core.link import HEARTBEAT_S, PING, TICK_S, Exchange, Host, Link
 from trivet_client.core.login import Login
@@ -30,6 +34,22 @@ _UNUSED_S: Final = 30.0
 # A proxy without RESP3 may close the connection at a command that it does not know. A node does that only by chance,
 # so this counts only at a fixed address that has never accepted the command.
 _HANG_UPS_MAX: Final = 2
+# As many links for borrowers open at once as the node has accepted already, but within these limits.
+_OPENING_MIN: Final = 8
+_OPENING_MAX: Final = 64
+_LARGE_BYTES: Final = 1 << 20
+
+# Moves a borrower's requests from its waiting link to an open one.
+OnSpare = Callable[[Link, Link], None]
+
+
+class _Writes(NamedTuple):
+    """The writes that share a `CommitLink`."""
+
+    # A WAIT for too many replicas must not delay other writes.
+    replicas: int
+    # A server closes the connection at a request beyond its limit, which is at least _LARGE_BYTES.
+    are_large: bool
 
 
 class Offer:
@@ -54,15 +74,18 @@ class Node:
         self.address = address
         self.links: dict[Link, None] = {}
         # By whether they read from a replica. The link for repetitions has the key None.
-        self.shared: dict[bool | None, Link] = {}
-        # Open links for borrowers, those of them that nobody uses, and links that wait for the limit.
+        self.shared: dict[bool | _Writes | None, Link] = {}
+        # Opened links for borrowers, those of them that are not ready or that nobody uses, and links that wait to open.
         self.lent: set[Link] = set()
+        self.opening: set[Link] = set()
         self.spare: dict[Link, None] = {}
-        self.waiting: dict[Link, None] = {}
+        self.waiting: dict[Link, OnSpare] = {}
         self.is_listed = False
         self.left_at = math.inf
         self.pinged_at = -math.inf
         self.failed_at = -math.inf
+        # No link has become ready since then.
+        self.is_failing = False
         self.confirmed_at = -math.inf
         # A broken link makes the next one ask for a session again.
         self.sessions = Offer()
@@ -71,9 +94,14 @@ class Node:
     def is_slow(self, now: float) -> bool:
         return any(link.overdue_s(now) >= SUSPECT_AFTER_S for link in self.links)
 
-    def close(self, failure: Exception | None) -> None:
-        # Waiting links go first, or they would open in the place of the others.
-        for link in [*self.waiting, *self.links]:
+    @property
+    def committing(self) -> list[Link]:
+        return [link for link in self.shared.values() if isinstance(link, CommitLink)]
+
+    def close(self, failure: Exception | None, links: Iterable[Link] | None = None) -> None:
+        """Close these links, by default all. The waiting ones close too, or they would open in the place of these."""
+        waiting, self.waiting = self.waiting, {}
+        for link in [*waiting, *(self.links if links is None else links)]:
             link.close(failure)
 
 
@@ -103,13 +131,22 @@ class Nodes:
     def shared(self, address: Address, replica_reads: bool = False) -> Link:
         node = self._nodes.get(address) or self._node(address)
         link = node.shared.get(replica_reads)
-        if link is None:
+        if link is None or (self.options.health_check_interval_s and self._close_if_stale(link)):
             if self._track is None or replica_reads:
                 link = self._new_link(node, Purpose.REPLICA_READS if replica_reads else Purpose.PLAIN)
             else:
                 link = self._new_link(node, Purpose.TRACKING)
                 self._track(link)
             node.shared[replica_reads] = link
+            link.open()
+        return link
+
+    def committing(self, address: Address, replicas: int, size_bytes: int) -> Link:
+        """Return the link for a write that this many replicas must confirm."""
+        node, writes = self._node(address), _Writes(replicas, size_bytes > _LARGE_BYTES)
+        link = node.shared.get(writes)
+        if link is None or self._close_if_stale(link):
+            link = node.shared[writes] = self._new_link(node, kind=CommitLink)
             link.open()
         return link
 
@@ -125,17 +162,17 @@ class Nodes:
         """Return whether the limit allows this many links besides the shared one and those of borrowers."""
         return len(self._node(address).lent) + links < self.options.max_connections_per_node
 
-    def borrow(self, address: Address, replica_reads: bool = False) -> Link:
-        """Return a link for the caller alone, who must give it back or close it. At the limit it opens later."""
+    def borrow(self, address: Address, replica_reads: bool, on_spare: OnSpare) -> Link:
+        """Return a link for the caller alone, who must give it back or close it. It may have to wait unopened."""
         node = self._node(address)
         purpose = Purpose.REPLICA_READS if replica_reads else Purpose.PLAIN
         if node.spare:
             link = node.spare.popitem()[0]
-            if link.purpose is purpose:
+            if link.purpose is purpose and not self._close_if_stale(link):
                 return link
             link.close()
         link = self._new_link(node, purpose)
-        node.waiting[link] = None
+        node.waiting[link] = on_spare
         self._open_waiting(node)
         return link
 
@@ -143,10 +180,15 @@ class Nodes:
         if link.is_closed:
             return
         node = self._nodes[link.address]
-        if link.is_idle and not node.waiting and not link.is_retired:
+        first = next(iter(node.waiting), link)
+        if not link.is_idle or link.is_retired or first.purpose is not link.purpose:
+            link.close()
+        elif first is link:
             node.spare[link] = None
         else:
-            link.close()
+            link.is_retired, link.response_timeout_s = first.is_retired, first.response_timeout_s
+            node.waiting.pop(first)(first, link)
+            first.close()
 
     def dedicated(self, address: Address) -> Link:
         link = self._new_link(self._node(address))
@@ -199,6 +241,10 @@ class Nodes:
         link = self._node(address).shared.get(False)
         return link is not None and link.is_ready
 
+    def serves_reads(self, replica: Address, now: float) -> bool:
+        link = self._node(replica).shared.get(True)
+        return link is not None and link.is_ready and not link.is_silent(now)
+
     def owing_link(self, address: Address) -> Link | None:
         link = self._node(address).shared.get(False)
         return link if link is not None and link.expects_replies else None
@@ -225,12 +271,12 @@ class Nodes:
             for link in list(node.links):
                 self._check_timeout(link, now)
             self._drop_unused(node, now)
-            if self._needs_heartbeat(node):
+            if self._needs_heartbeat(node, now):
                 self.send_heartbeat(node.address, now)
                 pause_s = min(pause_s, HEARTBEAT_S)
             if not all(link.is_idle for link in node.links):
                 pause_s = TICK_S
-            elif node.spare:
+            elif node.spare or node.committing:
                 pause_s = min(pause_s, _UNUSED_S)
         return min(now + pause_s, self.login.tick(now))
 
@@ -252,18 +298,34 @@ class Nodes:
             self._nodes[address] = Node(address)
         return self._nodes[address]
 
-    def _new_link(self, node: Node, purpose: Purpose = Purpose.PLAIN) -> Link:
-        link = Link(self._host, node.address, self.options, self.login, purpose)
+    def _new_link(self, node: Node, purpose: Purpose = Purpose.PLAIN, kind: type[Link] = Link) -> Link:
+        link = kind(self._host, node.address, self.options, self.login, purpose)
+        link.on_ready = partial(self._link_ready, node)
         link.on_close.append(partial(self._forget, node))
         node.links[link] = None
         return link
 
     def _open_waiting(self, node: Node) -> None:
-        if node.waiting and len(node.lent) < max(1, self.options.max_connections_per_node - 1):
+        lent_max = max(1, self.options.max_connections_per_node - 1 - len(node.committing))
+        opening_max = min(max(_OPENING_MIN, len(node.lent) - len(node.opening)), _OPENING_MAX)
+        while node.waiting and len(node.lent) < lent_max and len(node.opening) < opening_max:
             link = next(iter(node.waiting))
             del node.waiting[link]
             node.lent.add(link)
+            node.opening.add(link)
             link.open()
+
+    def _link_ready(self, node: Node, link: Link) -> None:
+        node.is_failing = False
+        node.opening.discard(link)
+        self._open_waiting(node)
+
+    def _close_if_stale(self, link: Link) -> bool:
+        """A gateway may have forgotten an idle link. To find that out with a PING could take a whole timeout."""
+        # The time of the last reply would not do: the blocking shell can read it long after its arrival.
+        if link.is_idle and 0 < self.options.health_check_interval_s <= self._host.now() - link.sent_at:
+            link.close()
+        return link.is_closed
 
     def _forget(self, node: Node, link: Link) -> None:
         for links in (node.links, node.spare, node.waiting):
@@ -274,12 +336,16 @@ class Nodes:
         if link.failure is not None:
             now = self._host.now()
             # Report the first failure of a series, not each attempt to connect to a dead server.
-            if now - node.failed_at > _LEAVING_S:
+            if now - node.failed_at > _LEAVING_S and (link.is_ready or not node.is_failing):
                 self._host.report(ConnectionFailed(link.address, describe(link.failure)))
-            node.failed_at = now
+            node.failed_at, node.is_failing = now, True
             # A frozen node would take a write on each spare link. The handshake of a new link keeps it unsent.
             for spare in list(node.spare) if link.is_ready and isinstance(link.failure, TimeoutError) else ():
                 spare.close()
+            if link in node.opening:
+                # Each waiting link would make the same attempt. Their borrowers wait behind the shard's probe instead.
+                node.close(link.failure, ())
+        node.opening.discard(link)
         if link.failure is not None or not node.links:
             node.sessions.are_refused = False
         self._open_waiting(node)
@@ -296,7 +362,7 @@ class Nodes:
         if now - node.left_at >= _LEAVING_S:
             node.is_listed, node.left_at = False, math.inf
             self._close_blocked(node, ConnectionError("the node has left the topology"))
-        for link in [*node.spare, *(() if node.is_listed else node.shared.values())]:
+        for link in [*node.spare, *(node.committing if node.is_listed else node.shared.values())]:
             if link.is_idle and now - link.heard_at >= _UNUSED_S:
                 link.close()
         for link in [link for link in node.links if link.is_retired and link.is_idle and link not in node.lent]:
@@ -304,9 +370,10 @@ class Nodes:
         if not node.links and not node.is_listed and now - node.failed_at >= _UNUSED_S:
             del self._nodes[node.address]
 
-    def _needs_heartbeat(self, node: Node) -> bool:
+    def _needs_heartbeat(self, node: Node, now: float) -> bool:
         is_tracking = self._track is not None and node.is_listed and False in node.shared
-        return is_tracking or any(link.is_blocked for link in node.lent)
+        is_late = any(link.overdue_s(now) >= SUSPECT_AFTER_S for link in (*node.opening, *node.committing))
+        return is_tracking or is_late or any(link.is_blocked for link in node.lent)
 
     def _heartbeat_ended(self, node: Node, link: Link, sent_at: float, exchange: Exchange) -> None:
         node.pinged_at = sent_at
@@ -319,5 +386,4 @@ class Nodes:
             self._close_blocked(node, exchange.failure)
 
     def _close_blocked(self, node: Node, failure: Exception) -> None:
-        for link in [*node.waiting, *(link for link in node.links if link.is_blocked)]:
-            link.close(failure)
+        node.close(failure, [link for link in node.links if link.is_blocked])

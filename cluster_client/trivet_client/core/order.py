@@ -66,7 +66,7 @@ def decide(calls: Sequence[Call], retry_lost: RetryLost) -> None:
 
 def give_up(call: Call, reason: str) -> None:
     """End a call that is not sent again. The error says whether an attempt may have changed data."""
-    if call.may_have_run and not call.info.reads_only:
+    if call.may_have_written:
         _lose(call)
     else:
         call.decision = Decision.RETURN

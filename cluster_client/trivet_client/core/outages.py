@@ -1,83 +1,93 @@
-"""Failing fast: after one call has waited in vain for a shard, the next ones fail at once until a probe gets through.
+"""The recent outages of shards, and the two events that tell of each: `ShardFailed` and `ShardRecovered`.
 
-The probe is that of `shards`. It gives up when no caller has wanted the shard for a minute.
+In one outage, a shard can change its state many times: it refuses connections, accepts the probe, answers LOADING, and
+gets a new primary. So an outage ends only when the shard has been well for a second. A fault of less than a second,
+such as one broken connection, causes no event.
 """
 
 import math
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Callable, Container
 from typing import Final
 
-from trivet_client.core import order
-from trivet_client.core.cached_batch import CachedBatch
-from trivet_client.core.calls import Call, Decision
-from trivet_client.core.machine import CLOSED, Job, Machine
-from trivet_client.core.shards import ShardState
-from trivet_client.errors import ClusterUnavailable, ConnectionLost
+from attrs import define
 
-_UNWANTED_S: Final = 60.0
+from trivet_client.core.link import Host
+from trivet_client.events import ShardFailed, ShardRecovered
+from trivet_client.topology import NOWHERE
+from trivet_wire.addresses import Address
 
-
-class Outage(Job):
-    """Lasts while calls to a shard fail fast. Without a job, the blocking shell would not serve the probe."""
-
-    def __init__(self, shard: ShardState) -> None:
-        self._shard = shard
-
-    def start(self, machine: Machine) -> None:
-        super().start(machine)
-        machine.host.tick_by(machine.host.now())
-
-    def tick(self, now: float) -> float:
-        if now < self._shard.fails_fast_until and self._shard in self.machine.shards.troubled.values():
-            return self._shard.fails_fast_until
-        self.finish()
-        return math.inf
+_LASTING_S: Final = 1.0
+# A silent shard has failed up to this long before the client suspects it.
+_UNNOTICED_S: Final = 1.0
+_REMEMBERED: Final = 64
 
 
-class FailFastBatch(CachedBatch):
-    """The batch of the option `fail_fast`."""
+@define(eq=False)
+class _Outage:
+    """`slot` leads to the shard's primary also after a failover."""
 
-    _has_given_up = False
+    primary: Address
+    slot: int
+    began_at: float
+    # The last time at which the shard was not well.
+    seen_at: float
+    is_reported: bool = False
 
-    def start(self, machine: Machine) -> None:
-        self.machine = machine
-        if machine.shards.troubled:
-            self._open = self._tried = [call for call in self.calls if not self._is_refused(call)]
-            if not self._open:
-                self.is_done = True
-                return
-        self._attempted: Sequence[Call] = self._open
-        super().start(machine)
 
-    def finish(self) -> None:
-        # A call that was cancelled says nothing about its shard.
-        if self._abort_cause != CLOSED:
-            for call in self._attempted:
-                if isinstance(call.outcome, (ClusterUnavailable, ConnectionLost)) and self._has_waited_in_vain(call):
-                    self._start_probe(call)
-        super().finish()
+class Outages:
+    def __init__(self, host: Host, primary_at: Callable[[int], Address]) -> None:
+        self._primary_at = primary_at
+        self._host = host
+        self._current: list[_Outage] = []
+        self._past: deque[_Outage] = deque(maxlen=_REMEMBERED)
 
-    def _give_up(self, limit: str = "") -> None:
-        self._has_given_up = True
-        super()._give_up(limit)
+    def note_fault(self, slot: int, cause: str, now: float) -> None:
+        outage = self._current_at(self._primary_at(slot))
+        if outage is None:
+            self._current.append(outage := _Outage(self._primary_at(slot), slot, now, now))
+        outage.seen_at = now
+        # Between the calls of a blocking client, the shard may long have been well.
+        watched_s = now - outage.began_at - self._host.stalls.between_s(outage.began_at, now)
+        if watched_s >= _LASTING_S and not outage.is_reported:
+            outage.is_reported = True
+            self._host.report(ShardFailed(_known(outage.primary), cause))
 
-    def _has_waited_in_vain(self, call: Call) -> bool:
-        has_timed_out = call.link is not None and isinstance(call.link.failure, TimeoutError)
-        return call.node is None and (self._has_given_up or has_timed_out)
+    def note_late_reply(self, primary: Address) -> None:
+        """The shard was only slow. The silences of a distant server must not add up to an outage."""
+        outage = self._current_at(primary)
+        if outage is not None and not outage.is_reported:
+            self._current.remove(outage)
 
-    def _start_probe(self, failed: Call) -> None:
-        shards, now = self.machine.shards, self.machine.host.now()
-        shard = shards.state_of(shards.primary_of(failed))
-        if now >= shard.fails_fast_until:
-            shard.sample, shard.cause = failed, shard.cause or failed.last_cause
-            shard.fails_fast_until = now + _UNWANTED_S
-            self.machine.host.run_in_background(Outage(shard))
+    def lost_s(self, slot: int, since: float) -> float:
+        """Return for how long the slot's shard may have been unavailable after `since`."""
+        primary = self._primary_at(slot)
+        total_s = 0.0
+        for outage in (*self._past, *self._current):
+            if outage.seen_at > since and self._primary_at(outage.slot) == primary:
+                total_s += outage.seen_at - max(since, outage.began_at - _UNNOTICED_S)
+                since = outage.seen_at
+        return total_s
 
-    def _is_refused(self, call: Call) -> bool:
-        shards, now = self.machine.shards, self.machine.host.now()
-        shard = shards.troubled.get(shards.primary_of(call))
-        has_replica = self._options.read_from_replicas and self.machine.router.replicas_for(call)
-        if shard is not None and now < shard.fails_fast_until and call.node is None and not has_replica:
-            shard.fails_fast_until, call.last_cause = now + _UNWANTED_S, shard.cause
-            order.give_up(call, "was not sent, because its shard is unavailable")
-        return call.decision is Decision.RETURN
+    def tick(self, now: float, troubled: Container[Address]) -> float:
+        """Return the time of the next tick."""
+        due_at = math.inf
+        for outage in list(self._current):
+            primary = self._primary_at(outage.slot)
+            if primary in troubled:
+                outage.seen_at = now
+            elif now < outage.seen_at + _LASTING_S:
+                due_at = min(due_at, outage.seen_at + _LASTING_S)
+            else:
+                self._current.remove(outage)
+                self._past.append(outage)
+                if outage.is_reported:
+                    self._host.report(ShardRecovered(primary, _known(outage.primary), outage.seen_at - outage.began_at))
+        return due_at
+
+    def _current_at(self, primary: Address) -> _Outage | None:
+        return next((each for each in self._current if self._primary_at(each.slot) == primary), None)
+
+
+def _known(primary: Address) -> Address | None:
+    return None if primary == NOWHERE else primary

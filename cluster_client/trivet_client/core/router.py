@@ -8,6 +8,7 @@ last one, and would lead the call there.
 """
 
 import random
+from collections.abc import Callable
 from typing import Final
 
 from trivet_client.core.calls import RETRY_CODES, Call, Decision
@@ -36,6 +37,8 @@ class Router:
         # The sender and the target of each slot's MOVED that waits for a search, and the targets that have passed one.
         self._unconfirmed: dict[int, tuple[Address, Address]] = {}
         self._confirmed: set[Address] = set()
+        # `shards` knows which primaries would make a call wait.
+        self.is_working: Callable[[Address], bool] = lambda _: True
         self.fetched = topology
         self.use_topology(topology)
 
@@ -45,6 +48,7 @@ class Router:
         self.fetched = topology
         # A redirection changes one entry here. Making a new `Topology` for each would take a millisecond.
         self.moves: dict[int, Address] = {}
+        self._moved: tuple[dict[int, Address], Topology] = {}, topology
         # The primary of each slot, or None if no live one is known.
         self.primary_of: list[Address | None] = []
         self._redirection_targets: dict[tuple[str, str], Address] = {}
@@ -68,7 +72,10 @@ class Router:
 
     @property
     def topology(self) -> Topology:
-        return self.fetched.with_moves(self.moves.copy()) if self.moves else self.fetched
+        if self._moved[0] != self.moves:
+            moves = self.moves.copy()
+            self._moved = moves, self.fetched.with_moves(moves)
+        return self._moved[1]
 
     @property
     def live_primaries(self) -> list[Address]:
@@ -81,12 +88,12 @@ class Router:
             return named
         if call.slot is not None:
             return self.primary_of[call.slot]
-        alive = self.live_primaries
+        alive = list(filter(self.is_working, self.live_primaries)) or self.live_primaries
         return self._rng.choice(alive) if alive else None
 
     def replicas_for(self, call: Call) -> tuple[Address, ...]:
-        """Return the replicas that may run `call`. After a failed attempt, only the primary may."""
-        if call.attempts or call.primary_only or call.node or not call.info.reads_only:
+        """Return the replicas that may run `call`."""
+        if call.primary_only or call.node or not call.info.reads_only:
             return ()
         if (call.block_s and not call.waits_for_index) or call.name in _CURSOR_COMMANDS:
             return ()
@@ -101,6 +108,8 @@ class Router:
         """
         text = str(error)
         code, _, rest = text.partition(" ")
+        if code == "MOVED" and asked in self.replicas_for(call):
+            call.primary_only = True
         if code in ("MOVED", "ASK") and self._clustered and call.node is None:
             call.last_cause = text
             return self._redirect(call, code, rest, asked, may_wait)
@@ -146,7 +155,6 @@ class Router:
             self.moves[slot] = self.primary_of[slot] = address
         if call.redirections % REDIRECTIONS_AT_ONCE == 0:
             return retry_later(call, call.last_cause)
-        # This counts as an attempt, so that a replica that redirects does not get the call again.
         call.attempts += 1
         return Decision.RETRY_NOW
 

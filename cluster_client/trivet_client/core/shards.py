@@ -11,6 +11,8 @@ down      a link with a session has broken         wait unsent     its receipts 
 A new primary ends each state but the last. The calls then leave in the order in which they began. No tick visits a
 waiting call before its deadline. A long queue leaves in portions, so that other shards are served in between.
 
+A state outlasts its queue, so that calls with a choice keep avoiding the shard. The probe then slows down.
+
 A call can also be refused by a shard that is well, as with TRYAGAIN for the keys of a moving slot. Such calls must not
 stop others, so they share one further queue, which they leave together after a pause.
 """
@@ -25,9 +27,10 @@ from typing import Final, Protocol
 from trivet_client.arguments import pack_command
 from trivet_client.core.calls import RETRY_CODES, Call, Decision
 from trivet_client.core.discovery import Discovery, search_pause_s
-from trivet_client.core.link import PING, Exchange, Host, Link
+from trivet_client.core.link import PING, WINDOW, Exchange, Host, Link
 from trivet_client.core.nodes import Nodes
-from trivet_client.core.router import Router
+from trivet_client.core.outages import Outages
+from trivet_client.core.router import BACKOFF_MAX_S, Router
 from trivet_client.errors import ConnectionRejected, describe
 from trivet_client.topology import NOWHERE
 from trivet_wire.addresses import Address
@@ -40,7 +43,13 @@ _DOWN_CODES: Final = frozenset({"CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONL
 _EMPTY_WRITE: Final = "#!lua\nreturn 1"
 # This many refused commands cost no more than a probe, so they are sent in its place.
 _FEW_COMMANDS: Final = 8
-_RESUMED_PER_TICK: Final = 100
+# In a busy event loop, ticks are rare. So a portion grows with the time since the last one, up to a link's WINDOW.
+_SMALLEST_PORTION: Final = 100
+_RESUMED_PER_S: Final = 10_000
+_SHORTEST_IDLE_PAUSE_S: Final = 1.0
+_LONGEST_IDLE_PAUSE_S: Final = 15.0
+# A replica can refuse reads too, as with CLUSTERDOWN. So the waiting reads try it only this often.
+_READERS_PAUSE_S: Final = 1.0
 
 
 class State(enum.Enum):
@@ -63,12 +72,17 @@ class Waiter(Protocol):
 class ShardState:
     """`primary` is NOWHERE for the calls whose primary the client does not know."""
 
-    def __init__(self, primary: Address, now: float) -> None:
+    def __init__(self, primary: Address, slot: int | None, now: float) -> None:
         self.primary = primary
+        # One of its slots, or None if the node is no primary.
+        self.slot = slot
         self.state = State.WELL
         self.since = now
         self.cause = ""
         self.queue: dict[Waiter, None] = {}
+        # Those of the queue that a replica could serve, and when to look for such a replica again.
+        self.readers: dict[Waiter, None] = {}
+        self.replicas_at = now
         # Calls that have waited are still leaving, and new ones must not overtake them.
         self.has_backlog = False
         # The code with which the primary refuses commands, and their kinds. Without kinds, all calls wait.
@@ -81,8 +95,15 @@ class ShardState:
         self.probe: Exchange | None = None
         self.probe_at = now
         self.attempts = 0
-        # Until then, calls with `fail_fast` do not wait, and the probe runs even with an empty queue.
+        # Until then, calls with `fail_fast` do not wait, and the probe hurries even with an empty queue.
         self.fails_fast_until = -math.inf
+
+    def is_awaited(self, now: float) -> bool:
+        return bool(self.queue) or now < self.fails_fast_until
+
+    def idle_pause_s(self, now: float) -> float:
+        """Return the pause between probes, and between searches, while no call waits."""
+        return min(max(_SHORTEST_IDLE_PAUSE_S, (now - self.since) / 20), _LONGEST_IDLE_PAUSE_S)
 
     def stop_probe(self) -> None:
         if self.link is not None:
@@ -102,13 +123,16 @@ class Shards:
         self._discovery = discovery
         self._clustered = clustered
         self._numbers = itertools.count()
+        self._resumed_at = 0.0
+        self.outages = Outages(host, self.primary_at)
+        router.is_working = self.is_working
         self.clear()
 
     def clear(self) -> None:
         self.troubled: dict[Address, ShardState] = {}
         # A pipeline can wait for several shards. The first of them that recovers resumes it.
         self.awaited: dict[Waiter, list[ShardState]] = {}
-        self._pausing = ShardState(NOWHERE, 0.0)
+        self._pausing = ShardState(NOWHERE, None, 0.0)
         self._backlog: list[Waiter] = []
         self._is_resuming = False
         # For each job that waits for the outcomes of sent calls, a slot of its shard.
@@ -118,17 +142,24 @@ class Shards:
     def primary_of(self, call: Call) -> Address:
         """Return the primary of the call's shard, also if it has failed."""
         slot = call.slot if self._clustered else 0
-        return NOWHERE if slot is None else self._primary_at(slot)
+        return NOWHERE if slot is None else self.primary_at(slot)
 
-    def _primary_at(self, slot: int) -> Address:
+    def primary_at(self, slot: int) -> Address:
         shard = self._router.fetched.owners[slot]
         return self._router.moves.get(slot, NOWHERE if shard is None else shard.primary)
 
     def state_of(self, primary: Address) -> ShardState:
         if primary not in self.troubled:
-            self.troubled[primary] = ShardState(primary, self._host.now())
+            slots = itertools.chain((first for first, _ in self._router.fetched.ranges), self._router.moves)
+            slot = next((slot for slot in slots if self.primary_at(slot) == primary), None)
+            self.troubled[primary] = ShardState(primary, slot, self._host.now())
             self._host.tick_by(self._host.now())
         return self.troubled[primary]
+
+    def is_working(self, primary: Address) -> bool:
+        """Return whether the client knows of no fault."""
+        is_well = primary not in self.troubled or self.troubled[primary].state is State.WELL
+        return is_well and primary != NOWHERE and primary not in self._router.fetched.failed
 
     def obstacle(self, call: Call) -> ShardState | None:
         """Return the shard for which the call must wait, or None."""
@@ -151,6 +182,8 @@ class Shards:
     def note_unreachable(self, call: Call, address: Address | None) -> None:
         """The call's link to `address` has failed, or the topology has no address for it."""
         primary = self.primary_of(call)
+        if call.slot is None and call.node is None and address in self._router.fetched.primaries:
+            primary = address
         if address is None:
             is_down = primary == NOWHERE or primary in self._router.fetched.failed
         else:
@@ -173,27 +206,35 @@ class Shards:
             shard.attempts, shard.probe_at = call.attempts, now + self._router.backoff_s(call.attempts)
             if now >= shard.fails_fast_until:
                 shard.sample = call
-        shard.cause = call.last_cause
+        self._note_fault(shard, call.last_cause, now)
         return shard
+
+    def _note_fault(self, shard: ShardState, cause: str, now: float) -> None:
+        shard.cause = cause
+        if shard.slot is not None:
+            self.outages.note_fault(shard.slot, cause, now)
 
     def note_unsettled(self, job: object, slot: int) -> None:
         """Keep a shard down until note_settled(). Later calls would otherwise overtake those that are sent again."""
-        shard = self.state_of(self._primary_at(self._unsettled.setdefault(job, slot)))
+        shard = self.state_of(self.primary_at(self._unsettled.setdefault(job, slot)))
         shard.stop_probe()
         shard.state, shard.refusal, shard.refused = State.DOWN, None, set()
-        shard.cause = shard.cause or "no primary has told the outcome of earlier calls"
+        self._note_fault(shard, shard.cause or "no primary has told the outcome of earlier calls", self._host.now())
 
     def note_settled(self, job: object) -> None:
         self._unsettled.pop(job, None)
         self._host.tick_by(self._host.now())
 
     def _may_probe(self, shard: ShardState) -> bool:
-        return not shard.has_backlog and shard.primary not in map(self._primary_at, self._unsettled.values())
+        return not shard.has_backlog and shard.primary not in map(self.primary_at, self._unsettled.values())
 
     # The queues.
 
-    def join(self, waiter: Waiter, calls: Sequence[Call], deadline: float) -> bool:
-        """Let a batch wait until some of its calls can be sent. Return False if a queue is full."""
+    def join(self, waiter: Waiter, calls: Sequence[Call], deadline: float, reads: Iterable[Call] = ()) -> bool:
+        """Let a batch wait until some of its calls can be sent. Return False if a queue is full.
+
+        `reads` are those of the calls that a replica may run.
+        """
         shards = list(dict.fromkeys(filter(None, map(self.obstacle, calls))))
         primaries = [shard.primary for shard in shards]
         if not shards or (len(calls) > 1 and any(self.primary_of(call) not in primaries for call in calls)):
@@ -211,13 +252,18 @@ class Shards:
         self._host.tick_by(deadline)
         for shard in shards:
             if not shard.queue:
+                if shard.probe_at > (now := self._host.now()) + BACKOFF_MAX_S:
+                    shard.probe_at = now
                 self._host.tick_by(shard.probe_at)
             shard.queue[waiter] = None
+        for shard in filter(None, map(self.obstacle, reads)):
+            shard.readers[waiter] = None
         return True
 
     def leave(self, waiter: Waiter) -> None:
         for shard in self.awaited.pop(waiter, ()):
             del shard.queue[waiter]
+            shard.readers.pop(waiter, None)
         if not self.awaited:
             self._deadlines.clear()
 
@@ -237,15 +283,16 @@ class Shards:
 
     def _release(self, waiters: Iterable[Waiter]) -> None:
         self._backlog = sorted(dict.fromkeys([*self._backlog, *waiters]), key=lambda waiter: waiter.started_at)
-        later = (call for waiter in self._backlog[_RESUMED_PER_TICK:] for call in waiter.calls)
+        later = (call for waiter in self._backlog[_SMALLEST_PORTION:] for call in waiter.calls)
         for primary in dict.fromkeys(self.primary_of(call) for call in later if call.decision is not Decision.RETURN):
             shard = self.state_of(primary)
             shard.has_backlog, shard.cause = True, shard.cause or "earlier calls were still waiting"
-        self._resume_portion()
+        self._resume_portion(_SMALLEST_PORTION)
 
-    def _resume_portion(self) -> None:
-        portion, self._backlog = self._backlog[:_RESUMED_PER_TICK], self._backlog[_RESUMED_PER_TICK:]
+    def _resume_portion(self, size: int) -> None:
+        portion, self._backlog = self._backlog[:size], self._backlog[size:]
         self._resume(portion)
+        self._resumed_at = self._host.now()
         for shard in list(self.troubled.values()):
             if shard.has_backlog and not self._backlog:
                 # The newcomers leave at once. In portions, busy callers could refill the queue for ever.
@@ -276,31 +323,47 @@ class Shards:
                 shard.state, shard.cause = State.SUSPECT, f"{link.address}: no reply in time"
                 shard.link, link.is_probe = link, True
         if self._backlog:
-            self._resume_portion()
+            self._resume_portion(min(max(_SMALLEST_PORTION, int((now - self._resumed_at) * _RESUMED_PER_S)), WINDOW))
         for shard in list(self.troubled.values()):
             if self._may_probe(shard) and self._is_over(shard, now):
                 self._forget(shard)
                 self._release(shard.queue)
             else:
-                self._discovery.request(search_pause_s(now - shard.since))
+                self._look_elsewhere(shard, now)
         if now >= self._pausing.probe_at:
             self._resume(self._pausing.queue)
         while self._deadlines and self._deadlines[0][0] <= now:
             _, number, waiter = heapq.heappop(self._deadlines)
             if waiter in self.awaited and (deadline := waiter.tick(now)) > now:
                 heapq.heappush(self._deadlines, (deadline, number, waiter))
-        if self._backlog:
-            return now
-        times = [shard.probe_at for shard in self.troubled.values() if shard.link is None and self._may_probe(shard)]
+        times = [now if self._backlog else math.inf, self.outages.tick(now, self.troubled)]
+        times += [shard.probe_at for shard in self.troubled.values() if shard.link is None and self._may_probe(shard)]
         times.append(self._pausing.probe_at if self._pausing.queue else math.inf)
         return min(*times, self._deadlines[0][0] if self._deadlines else math.inf)
+
+    def _look_elsewhere(self, shard: ShardState, now: float) -> None:
+        """Look for a new primary, and for a replica that serves the waiting reads."""
+        is_urgent = shard.is_awaited(now) or shard.state is State.SUSPECT or not self._may_probe(shard)
+        if is_urgent and shard.state is not State.WELL:
+            self._note_fault(shard, shard.cause, now)
+        self._discovery.request(search_pause_s(now - shard.since) if is_urgent else shard.idle_pause_s(now))
+        owner = None if shard.slot is None else self._router.fetched.owners[shard.slot]
+        if owner is not None and shard.readers and now >= shard.replicas_at:
+            shard.replicas_at = now + BACKOFF_MAX_S
+            for replica in owner.replicas:
+                self._nodes.shared(replica, replica_reads=True)
+            if any(self._nodes.serves_reads(replica, now) for replica in owner.replicas):
+                shard.replicas_at = now + _READERS_PAUSE_S
+                self._resume(shard.readers)
 
     def _is_over(self, shard: ShardState, now: float) -> bool:
         """Take the next step of the probe. Return whether calls may try the shard again."""
         link, probe = shard.link, shard.probe
         if link is not None and shard.state is State.SUSPECT and not link.is_closed:
+            if not link.is_silent(now):
+                self.outages.note_late_reply(shard.primary)
             return not link.is_silent(now)
-        if not shard.queue and now >= shard.fails_fast_until:
+        if shard.slot is None and not shard.is_awaited(now):
             return True
         if link is None:
             return now >= shard.probe_at and not self._start_probe(shard, now)
@@ -317,7 +380,7 @@ class Shards:
         """Return False if the waiting calls are sent in its place."""
         sample, fails_fast = shard.sample, now < shard.fails_fast_until
         sizes = (len(waiter.calls) for waiter in itertools.islice(shard.queue, _FEW_COMMANDS + 1))
-        if shard.refusal and not fails_fast and sum(sizes) <= _FEW_COMMANDS:
+        if shard.refusal and not fails_fast and 0 < sum(sizes) <= _FEW_COMMANDS:
             return False
         address = self._router.target(sample) if sample and shard.primary == NOWHERE else shard.primary
         if address is None or address in self._router.fetched.failed:
@@ -334,7 +397,7 @@ class Shards:
         error = next((each for each in probe.replies if type(each) is ErrorReply and each.code in RETRY_CODES), None)
         if error is None:
             return True
-        if error.code in NOT_PRIMARY_CODES:
+        if error.code in NOT_PRIMARY_CODES and shard.is_awaited(now):
             self._nodes.retire(link)
         self._pause(shard, f"{link.address} answered {str(error)!r}", now)
         if error.code != shard.refusal or not shard.refused:
@@ -346,7 +409,11 @@ class Shards:
     def _pause(self, shard: ShardState, cause: str, now: float) -> None:
         shard.stop_probe()
         shard.attempts += 1
-        shard.cause, shard.probe_at = cause, now + self._router.backoff_s(shard.attempts)
+        self._note_fault(shard, cause, now)
+        if shard.is_awaited(now):
+            shard.probe_at = now + self._router.backoff_s(shard.attempts)
+        else:
+            shard.probe_at = now + shard.idle_pause_s(now)
 
 
 def _kind(call: Call) -> str:

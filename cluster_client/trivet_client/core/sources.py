@@ -180,7 +180,8 @@ def _replica(entry: Reply) -> tuple[Address, dict[bytes, Reply]]:
 
 
 def _refusal(error: ErrorReply) -> Exception:
-    return (AuthenticationError if error.code == "NOPERM" else NoAnswer)(str(error))
+    advice = ", so use Client in place of ClusterClient" if "cluster support disabled" in str(error) else ""
+    return (AuthenticationError if error.code == "NOPERM" else NoAnswer)(f"{error}{advice}")
 
 
 def _majority_outlasts(replica: dict[bytes, bytes], peers: Reply) -> bool:

@@ -117,13 +117,15 @@ class Subscriber(Job):
             self._deadline = self._new_deadline()
 
     def tick(self, now: float) -> float:
-        if now >= self._deadline:
-            self._deadline = self._new_deadline()
+        # While the subscriber waits for no node, only the application's stalls can have delayed the confirmations.
+        stalled_s = 0.0 if self._waiting else self.machine.host.stalls.between_s(self._deadline - self._timeout_s, now)
+        if now >= self._deadline + stalled_s:
+            self._deadline, stalled_s = self._new_deadline(), 0.0
             cause = next(filter(None, map(self._feeds.causes.get, self._waiting)), self._cause)
             cause = self.machine.cause_of_delay(cause)
             self.fail(ClusterUnavailable(f"no node accepts the subscription; last: {cause}"))
-        self.machine.park(self, self._deadline)
-        return self._deadline
+        self.machine.park(self, self._deadline + stalled_s)
+        return self._deadline + stalled_s
 
     def finish(self) -> None:
         self.is_done = True
@@ -258,15 +260,14 @@ class Subscriber(Job):
         return places
 
     def _primary_of(self, topic: Topic) -> Address:
-        slot = key_slot(topic.name)
-        shard = self.machine.router.fetched.owners[slot]
-        return self.machine.router.moves.get(slot, NOWHERE if shard is None else shard.primary)
+        return self.machine.shards.primary_at(key_slot(topic.name))
 
     def _choose_home(self, first: Topic) -> Address:
         machine = self.machine
         alive = machine.router.live_primaries
         if self._feeds.open.get(self._home) in self._requested and self._home in alive:
             return self._home
+        alive = list(filter(machine.shards.is_working, alive)) or alive
         # This client's PUBLISH goes to the primary of the channel's slot.
         nearest, now = self._primary_of(first), machine.host.now()
         return min(alive, key=lambda each: (machine.nodes.is_suspect(each, now), each != nearest), default=nearest)

@@ -67,11 +67,13 @@ class WatchBatch(Batch):
     def _send(self, address: Address | None, calls: Sequence[Call], block_s: float) -> None:
         if address is None:
             super()._send(address, calls, block_s)
-            return
-        link = self._borrow(address)
+        else:
+            self._submit(self._borrow(address), calls, block_s)
+
+    def _submit(self, link: Link, calls: Sequence[Call], block_s: float, kind: type[Exchange] = Exchange) -> None:
         if self._is_continuable() and (bookmarks := ask_for_watch(self.machine, link, self._options)) is not None:
             bookmarks.text = b""
-        self._submit(link, calls, block_s)
+        super()._submit(link, calls, block_s, kind)
 
     def _part_ended(self, exchange: Exchange) -> None:
         link, _ = self._parts[exchange]
@@ -194,7 +196,7 @@ class WatchedBatch(CachedBatch):
         watch, link = self._watch, self._open[0].link
         if link is not None:
             link.close()
-        if not watch.can_continue() or any(_may_have_written(call) or call.asking_at for call in self._open):
+        if not watch.can_continue() or any(call.may_have_written or call.asking_at for call in self._open):
             self._end_calls()
             return
         self._has_waited = True
@@ -207,7 +209,7 @@ class WatchedBatch(CachedBatch):
         kind = WatchUnavailable if isinstance(failure, ClusterUnavailable) else WatchError
         # After a WatchError, the caller would run an endless transaction again.
         for call in self._without_endless(self._open, None):
-            if _may_have_written(call):
+            if call.may_have_written:
                 order.give_up(call, "was lost")
             else:
                 cause = call.last_cause if failure is None else f"{call.last_cause}, then {failure}"
@@ -222,7 +224,3 @@ def _refusal_of_watch(bookmarks: Bookmarks | None) -> ErrorReply | None:
     if bookmarks.refusal is None:
         return ErrorReply("READONLY the node has become a replica")
     return bookmarks.refusal if bookmarks.refusal.code in RETRY_CODES else None
-
-
-def _may_have_written(call: Call) -> bool:
-    return call.may_have_run and not call.info.reads_only

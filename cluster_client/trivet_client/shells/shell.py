@@ -26,6 +26,7 @@ from typing import Any, Final, TypeVar, TypeVarTuple
 from trivet_client.clock import monotonic
 from trivet_client.core.link import LONGEST_LOOKUP_S, Host, Link, OnCredentials
 from trivet_client.core.machine import Job, Machine
+from trivet_client.core.stalls import Stalls
 from trivet_client.errors import ClusterUnavailable, describe
 from trivet_client.events import Event, report
 from trivet_client.options import Options
@@ -76,6 +77,7 @@ class Shell(ABC):
         self._unflushed: dict[Link, None] = {}
         self._will_flush = False
         self._tick_at = math.inf
+        self.stalls = Stalls()
         self.machine = make_machine(self)
         SHELLS.add(self)
 
@@ -179,8 +181,9 @@ class Shell(ABC):
 
     def tick_by(self, time: float) -> None:
         if time < self._tick_at and not self.is_closed:
-            self._tick_at = time
-            self._set_timer(max(0.0, time - self.now()))
+            self._tick_at, now = time, self.now()
+            self.stalls.expect_tick(max(time, now))
+            self._set_timer(max(0.0, time - now))
 
     def run_in_background(self, job: Job) -> None:
         job.start(self.machine)
@@ -308,7 +311,7 @@ class Shell(ABC):
             try:
                 count = channel.sock.send(data)
             except _WOULD_BLOCK:
-                channel.unsent = data
+                channel.unsent, link.is_writing = data, True
                 self._watch_writable(channel)
                 return
             except OSError as error:
@@ -321,13 +324,15 @@ class Shell(ABC):
 
     def _tick(self) -> None:
         self._tick_at = math.inf
-        self._flush()
         now = self.now()
+        self.stalls.note_tick(now)
         for link, channel in list(self._channels.items()):
             if link.overdue_s(now) > 0:
                 self._read(channel)
         if not self.is_closed:
             self.machine.tick()
+        # This comes last, so that a long stall sends no request whose deadline has passed.
+        self._flush()
 
 
 class AsyncShell(Shell):

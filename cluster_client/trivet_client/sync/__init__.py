@@ -5,6 +5,7 @@
 `trivet_client.sync` they block. Inside, `core` makes all decisions and `shells` does the I/O.
 """
 
+from trivet_client.core.health import Health, ShardHealth
 from trivet_client.core.near_cache import CacheStatistics
 from trivet_client.errors import (
     AuthenticationError,
@@ -20,7 +21,17 @@ from trivet_client.errors import (
     WatchError,
     WrongTypeError,
 )
-from trivet_client.events import CallEnded, ConnectionFailed, CredentialsFailed, Event, Gap, Retry, TopologyChanged
+from trivet_client.events import (
+    CallEnded,
+    ConnectionFailed,
+    CredentialsFailed,
+    Event,
+    Gap,
+    Retry,
+    ShardFailed,
+    ShardRecovered,
+    TopologyChanged,
+)
 from trivet_client.options import NearCache, OptionArguments, Options
 from trivet_client.promise import Promise
 from trivet_client.slots import key_slot
@@ -58,12 +69,16 @@ __all__ = [
     "CacheStatistics",
     "Shard",
     "Topology",
+    "Health",
+    "ShardHealth",
     "key_slot",
     "Event",
     "CallEnded",
     "Retry",
     "TopologyChanged",
     "ConnectionFailed",
+    "ShardFailed",
+    "ShardRecovered",
     "Gap",
     "ClientError",
     "ServerError",
