@@ -2,13 +2,14 @@
 
 import asyncio
 import weakref
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from inspect import isawaitable
+from typing import Any
 
 import sniffio
 
 from trivet_client.shells.on_asyncio import AsyncioShell, call_later
-from trivet_client.shells.shell import AsyncShell, MachineMaker, T
+from trivet_client.shells.shell import AsyncShell, MachineMaker
 
 RunningShell = AsyncShell
 
@@ -76,13 +77,17 @@ async def sleep(seconds: float) -> None:
             timer.cancel()
 
 
-def checked_callback(name: str, function: Callable[[T], object]) -> Callable[[T], Awaitable[None]]:
-    """Wrap a user's function, which may be plain or async. The blocking form refuses an async one by its `name`."""
+def checked_callback(name: str, function: Callable[..., object], awaits_task: bool = True) -> Callable[..., Any]:
+    """Wrap a user's function, which may be plain or async. The blocking form refuses an async one by its `name`.
 
-    async def call(argument: T) -> None:
-        if isawaitable(result := function(argument)) and not asyncio.isfuture(result):
-            # A task that the function has started runs by itself, and may wait for the caller.
-            await result
+    Without `awaits_task`, a task that the function returns runs by itself, so that it may wait for the caller.
+    """
+    if not callable(function):
+        raise TypeError(f"{name} must be a function, not {type(function).__name__}")
+
+    async def call(*arguments: object, **keywords: object) -> object:
+        result = function(*arguments, **keywords)
+        return await result if isawaitable(result) and (awaits_task or not asyncio.isfuture(result)) else result
 
     return call
 

@@ -17,7 +17,7 @@ from trivet_client.errors import WatchError
 from trivet_client.pipeline import Pipeline
 from trivet_client.porting import advise, as_in_redis_py
 from trivet_client.runner import Runner
-from trivet_client.runtime import sleep
+from trivet_client.runtime import checked_callback, sleep
 from trivet_wire.reply_reader import Reply
 
 T = TypeVar("T")
@@ -119,7 +119,7 @@ async def retry_transaction(
     Return the result of `body`, and the replies of EXEC if `body` is written as for redis-py.
     """
     deadline = monotonic() + dispatcher.options.retry_timeout_s
-    attempts = 0
+    attempts, body = 0, checked_callback("body", body)
     while True:
         try:
             async with watch() as transaction:

@@ -1,11 +1,24 @@
-"""The base class of the recipes."""
+"""The base class of the recipes, their views of a client, and their warnings."""
 
-from typing import Any
+import copy
+import logging
+import math
+from typing import Any, Final, TypeVar
+from weakref import WeakKeyDictionary
 
 from trivet_client.arguments import Argument
 from trivet_client.client import BaseClient
+from trivet_client.clock import monotonic
+from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionLost
+from trivet_client.events import LOGGER
 from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.keys import tagged_key
+
+C = TypeVar("C", bound=BaseClient[Any])
+
+_WARN_EVERY_S: Final = 60.0
+# For the runtime of each client: when each message was last a warning.
+_WARNED_AT: Final[WeakKeyDictionary[object, dict[str, float]]] = WeakKeyDictionary()
 
 
 class Recipe:
@@ -20,6 +33,42 @@ class Recipe:
     def _key(self, *parts: Argument) -> bytes:
         """Return `kind:{name:parts}`. The parts choose the slot. Append suffixes for more keys in that slot."""
         return tagged_key(self._kind, self._name, *parts)
+
+    def _for(self, step: str) -> BaseClient[bytes]:
+        return step_view(self._client, self, step)
+
+
+def step_view(client: C, recipe: object, step: str) -> C:
+    """Return a view whose events and spans have a name such as `WorkQueue.enqueue`."""
+    if client.options.on_event is None:
+        return client
+    view = copy.copy(client)
+    view._dispatcher = copy.copy(client._dispatcher)
+    view._dispatcher.recipe = f"{type(recipe).__name__}.{step}"
+    return view
+
+
+def hasty_view(client: C, timeout_s: float) -> C:
+    """Return a view for steps with a fallback. Each has `timeout_s`, until one has waited that long in vain."""
+    return client.with_options(retry_timeout_s=timeout_s, fail_fast=True, fail_fast_after_s=math.inf)
+
+
+def warn(client: BaseClient[Any], message: str, *arguments: object) -> None:
+    """Log a warning once a minute for all recipes of the client, and its repetitions at the level DEBUG."""
+    warned_at, now = _WARNED_AT.setdefault(client._dispatcher.runtime, {}), monotonic()
+    is_due = now - warned_at.get(message, -math.inf) >= _WARN_EVERY_S
+    if is_due:
+        warned_at[message] = now
+    LOGGER.log(logging.WARNING if is_due else logging.DEBUG, message, *arguments)
+
+
+def log_failure(client: BaseClient[Any], error: ClientError, message: str, *arguments: object) -> None:
+    """Log an error that no caller sees. An outage needs no warning, because the client logs the shard's failure."""
+    shell = client._dispatcher.runtime.latest
+    if type(error) in (ClusterUnavailable, ConnectionLost) and shell is not None and shell.machine.shards.troubled:
+        LOGGER.debug(f"{message}: %s", *arguments, error)
+    else:
+        warn(client, f"{message}: %s", *arguments, error)
 
 
 def repeating_view(client: BaseClient[Any]) -> BaseClient[bytes]:

@@ -5,7 +5,7 @@ from typing import Any
 from trivet_client.arguments import Argument, encode_argument
 from trivet_client.client import BaseClient
 from trivet_client.core.known_commands import KNOWN_COMMANDS
-from trivet_client.recipes.base import repeating_view
+from trivet_client.recipes.base import repeating_view, step_view
 from trivet_client.recipes.replication import ReplicatedScript
 from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.failures import repeat_window_ms, unique_id
@@ -24,7 +24,8 @@ class Fence:
         self._key = checks.name("key", key)
         self._token_key = fence_key(self._key)
         # The replies are the caller's data, so they are decoded as the client does.
-        self._script = ReplicatedScript(client.with_options(retry_lost="always"), EXECUTE, replicas, is_exclusive=True)
+        view = step_view(client.with_options(retry_lost="always"), self, "execute")
+        self._script = ReplicatedScript(view, EXECUTE, replicas, is_exclusive=True)
 
     async def execute(self, token: int, *command: Argument) -> Any:
         """Run a command on the key once, and return its reply as a script does. Raises StaleToken.
@@ -45,4 +46,4 @@ class Fence:
 
     async def forget(self) -> None:
         """Delete the greatest token, when the key is no longer used. Any token passes afterwards."""
-        await self._client.delete(self._token_key)
+        await step_view(self._client, self, "forget").delete(self._token_key)

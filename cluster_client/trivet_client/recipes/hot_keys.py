@@ -2,20 +2,24 @@
 
 import json
 import random
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
 from trivet_client.arguments import Argument
 from trivet_client.client import BaseClient
+from trivet_client.core.batch import ShardSkipped
 from trivet_client.errors import ClientError
+from trivet_client.recipes.base import step_view
 from trivet_client.recipes.once import OnceRecipe
 from trivet_client.recipes.shared import checks, hot_keys
 from trivet_client.recipes.shared.serializers import Serializer, checked_serializer
+from trivet_client.slots import key_slot
 from trivet_client.topology import EMPTY
 
 
 class CopiedValue(OnceRecipe):
-    """A value with a copy on each shard. A reader asks a random copy, and restores a missing one from the original.
+    """A value with a copy on each shard. A reader asks a working shard, and restores a missing copy from the original.
 
     copy_ttl_s      a copy can be out of date for this long after a writer's crash, a failover or resharding
     replicas        how many replicas must confirm a write of the original; None: all that are up
@@ -39,17 +43,25 @@ class CopiedValue(OnceRecipe):
         near_cache = client.options.near_cache
         if use_near_cache and not (near_cache and self._key(0).startswith(near_cache.prefixes or b"")):
             raise ValueError("use_near_cache needs a client whose near_cache covers the prefix 'copied:'")
-        self._reader = client.as_bytes().with_options(
+        reader = client.as_bytes().with_options(
             read_from_replicas=read_from_replicas, use_near_cache=use_near_cache, retry_lost="safe"
         )
-        self._read_original = self._client.register_script(hot_keys.READ_ORIGINAL, read_only=True)
+        self._reader = step_view(reader, self, "get")._dispatcher
+        self._read_original = self._for("get").register_script(hot_keys.READ_ORIGINAL, read_only=True)
         self._write_copy = self._client.register_script(hot_keys.WRITE_COPY)
         self._placement = EMPTY, list[bytes]()
 
     async def get(self, default: Any = None) -> Any:
         """Return the value, or `default` if there is none."""
-        key = random.choice(await self.keys())
-        version, data = await self._reader.hmget(key, ["version", "value"])
+        keys = await self.keys()
+        while True:
+            key, has_alternative = _choose(self._client, keys)
+            call = self._reader.calls.call(("HMGET", key, "version", "value"))
+            call.has_alternative = has_alternative
+            with suppress(ShardSkipped):
+                version, data = await self._reader.reply(call)
+                break
+            keys.remove(key)
         if version is None:
             *stamp, data = await self._read_original([self._key()], [self._copy_ttl_ms])
             # If this fails, the next reader tries again.
@@ -78,11 +90,11 @@ class CopiedValue(OnceRecipe):
 
     async def _write(self, ttl_ms: int, data: bytes | str | None) -> None:
         args = int(data is not None), data or b"", ttl_ms, self._copy_ttl_ms
-        stamp = await self._once(hot_keys.WRITE_ORIGINAL, self._key(), *args)
+        stamp = await self._once("write", hot_keys.WRITE_ORIGINAL, self._key(), *args)
         await self._copy(await self.keys(), *stamp.split(), *([] if data is None else [data]))
 
     async def _copy(self, keys: list[bytes], *args: Argument) -> None:
-        pipeline = self._client.pipeline()
+        pipeline = self._for("copy").pipeline()
         for key in keys:
             pipeline.run_script(self._write_copy, [key], args)
         await pipeline.execute()
@@ -106,12 +118,18 @@ class ShardedCounter(OnceRecipe):
     ) -> None:
         super().__init__(client, "counter", name, replicas)
         self.keys = hot_keys.spread_keys(self._kind, self._name, checks.count("parts", parts, 1, hot_keys.MAX_PARTS))
-        self._reader = self._client.with_options(read_from_replicas=read_from_replicas)
+        self._reader = self._for("get").with_options(read_from_replicas=read_from_replicas)
 
     async def incr(self, amount: int = 1) -> None:
-        """Add `amount`, which can be negative, to a random part."""
+        """Add `amount`, which can be negative, to a random part on a working shard."""
         checks.count("amount", amount, -(2**63), 2**63 - 1)
-        await self._once(hot_keys.INCREMENT, random.choice(self.keys), amount)
+        keys = list(self.keys)
+        while True:
+            key, has_alternative = _choose(self._client, keys)
+            with suppress(ShardSkipped):
+                await self._once("incr", hot_keys.INCREMENT, key, amount, has_alternative=has_alternative)
+                return
+            keys.remove(key)
 
     async def get(self) -> int:
         """Return the sum. It may or may not include increments that run at the same time."""
@@ -120,4 +138,14 @@ class ShardedCounter(OnceRecipe):
     async def reset(self) -> None:
         """Delete the parts, one after the other."""
         for key in self.keys:
-            await self._once(hot_keys.RESET, key)
+            await self._once("reset", hot_keys.RESET, key)
+
+
+def _choose(client: BaseClient[Any], keys: Sequence[bytes]) -> tuple[bytes, bool]:
+    """Return one of the keys, on a working shard if possible, and whether another one could do as well."""
+    shell = client._dispatcher.runtime.shell()
+    shards = shell.machine.shards
+    working = keys
+    if shards.troubled:
+        working = shell.apply(lambda: [key for key in keys if shards.is_working(shards.primary_at(key_slot(key)))])
+    return random.choice(working or keys), len(working) > 1

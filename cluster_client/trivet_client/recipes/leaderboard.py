@@ -5,6 +5,7 @@ from typing import Generic
 from trivet_client.arguments import Argument
 from trivet_client.client import BaseClient
 from trivet_client.commands.base import V
+from trivet_client.recipes.base import step_view
 from trivet_client.recipes.once import OnceRecipe
 from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.leaderboard import CLEAR, MAX_SCORE, READ, REMOVE, WRITE, Standing, standings
@@ -29,7 +30,7 @@ class Leaderboard(OnceRecipe, Generic[V]):
     ) -> None:
         super().__init__(client, "leaderboard", name, replicas)
         self._lowest_first = checks.choice("lowest_first", lowest_first, False, True)
-        self._reader: BaseClient[V] = client.with_options(
+        self._reader: BaseClient[V] = step_view(client, self, "read").with_options(
             read_from_replicas=read_from_replicas, retry_lost="safe", use_near_cache=False
         )
         self._read_script = self._reader.register_script(READ, read_only=True)
@@ -48,11 +49,11 @@ class Leaderboard(OnceRecipe, Generic[V]):
 
     async def remove(self, member: Argument) -> bool:
         """Remove the member, and return whether it had a score."""
-        return await self._once(REMOVE, self._key(), member) == b"1"
+        return await self._once("remove", REMOVE, self._key(), member) == b"1"
 
     async def clear(self) -> None:
         """Remove all members."""
-        await self._once(CLEAR, self._key())
+        await self._once("clear", CLEAR, self._key())
 
     async def size(self) -> int:
         """Return the number of members."""
@@ -73,7 +74,7 @@ class Leaderboard(OnceRecipe, Generic[V]):
 
     async def _write(self, option: str, member: Argument, score: float) -> float:
         checks.number("score", score, -MAX_SCORE, MAX_SCORE)
-        return float(await self._once(WRITE, self._key(), option, score, member))
+        return float(await self._once("write", WRITE, self._key(), option, score, member))
 
     async def _read(self, first: int, last: int, *member: Argument, with_ties: bool = False) -> list[Standing[V]]:
         args = [int(self._lowest_first), int(with_ties), first, last, *member]

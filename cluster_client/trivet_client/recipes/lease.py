@@ -8,19 +8,23 @@ release it then, so its watchdog stops. One condition alone would not do: a prog
 or hold a lock for its whole life without keeping the lease.
 """
 
+import functools
 import logging
 import weakref
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from types import EllipsisType
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar, cast
 
+from trivet_client.client import BaseClient
 from trivet_client.clock import monotonic
 from trivet_client.errors import ClientError
+from trivet_client.recipes.base import log_failure
 from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.failures import is_temporary, unique_id
 from trivet_client.recipes.shared.lock import LockLost, LockTimeout
+from trivet_client.runtime import checked_callback
 from trivet_client.tasks import Event, Task, Timer, caller, has_ended, shielded
 
 _LOG: Final = logging.getLogger("trivet_client")
@@ -87,7 +91,7 @@ class Lease:
         """Free the lock. Raises LockLost if the lease had ended before. A second call does nothing.
 
         A cancelled caller also frees the lock, and waits at most a second for that. If the servers cannot be reached,
-        this logs a warning, and the lock expires.
+        this raises no error, and the lock expires.
         """
         if self._is_released:
             return
@@ -98,7 +102,7 @@ class Lease:
         except ClientError as error:
             if not is_temporary(error):
                 raise
-            _LOG.warning("Could not release the lock %r, so it will expire: %s", self._lock.name, error)
+            log_failure(self._lock._client, error, "Could not release the lock %r, so it will expire", self._lock.name)
         except BaseException:
             self._is_released = True
             await self._lock._release_shielded(self._owner)
@@ -151,16 +155,36 @@ class _Watchdog:
             await lease.renew()
         except ClientError as error:
             if not lease._is_released:
-                _LOG.warning("Could not renew the lock %r, %.1f s left: %s", self._name, lease.valid_for_s, error)
+                message = "Could not renew the lock %r, %.1f s left"
+                log_failure(lease._lock._client, error, message, self._name, lease.valid_for_s)
         if lease.valid_for_s:
             self._plan(lease)
 
 
 L = TypeVar("L", bound=Lease)
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class Hold(Generic[L]):
+    """The result of hold(). Unchecked, a blocking lock would be free again before a decorated coroutine has begun."""
+
+    def __init__(self, block: Any) -> None:
+        self._block = block
+
+    async def __aenter__(self) -> L:
+        return cast(L, await self._block.__aenter__())
+
+    async def __aexit__(self, *error: object) -> None:
+        await self._block.__aexit__(*error)
+
+    def __call__(self, function: F) -> F:
+        return cast(F, functools.wraps(function)(self._block(checked_callback("a locked function", function))))
 
 
 class BaseLock(ABC, Generic[L]):
     """Any number of callers can share a lock object. It is not reentrant."""
+
+    _client: BaseClient[bytes]
 
     def __init__(self, name: str | bytes, ttl_s: float, timeout_s: float | None, watchdog: bool, drift: float) -> None:
         checks.name("name", name)
@@ -175,7 +199,7 @@ class BaseLock(ABC, Generic[L]):
     async def acquire(self, timeout_s: float | EllipsisType | None = ...) -> L:
         """Wait until the lock is free, and take it. Raises LockTimeout. `timeout_s` replaces that of the lock."""
         timeout_s = self._timeout_s if isinstance(timeout_s, EllipsisType) else checks.timeout("timeout_s", timeout_s)
-        deadline = monotonic() + timeout_s
+        started_at = monotonic()
         while True:
             # With one owner for all attempts, the delayed release of one could free the next.
             owner = unique_id()
@@ -186,7 +210,7 @@ class BaseLock(ABC, Generic[L]):
                     if self._has_watchdog:
                         _Watchdog(outcome)
                     return outcome
-                left_s = deadline - monotonic()
+                left_s = started_at + timeout_s + self._outage_s(started_at) - monotonic()
                 if left_s <= 0:
                     break
                 await self._wait(min(outcome, left_s))
@@ -197,9 +221,12 @@ class BaseLock(ABC, Generic[L]):
                 raise
         raise LockTimeout(f"could not acquire the lock {self.name!r} within {timeout_s:g} s")
 
+    def hold(self, timeout_s: float | EllipsisType | None = ...) -> Hold[L]:
+        """Hold the lock during an `async with` block, which gets the lease, or as a decorator during each call."""
+        return Hold(self._held(timeout_s))
+
     @asynccontextmanager
-    async def hold(self, timeout_s: float | EllipsisType | None = ...) -> AsyncIterator[L]:
-        """Hold the lock during a block, or as a decorator during each call."""
+    async def _held(self, timeout_s: float | EllipsisType | None) -> AsyncIterator[L]:
         lease = await self.acquire(timeout_s)
         try:
             yield lease
@@ -237,6 +264,10 @@ class BaseLock(ABC, Generic[L]):
     def _is_fresh(self, sent_at: float) -> bool:
         """Return whether an attempt was quick enough to leave time for work and renewal."""
         return monotonic() - sent_at < self._validity_s / 2
+
+    def _outage_s(self, since: float) -> float:
+        """Return the time that does not count towards `timeout_s`, because nobody could take or release the lock."""
+        return 0.0
 
     async def _release_shielded(self, owner: bytes) -> None:
         await shielded(Task(self._release, owner).done.wait, _CLEAN_UP_S)

@@ -4,12 +4,14 @@ from typing import Any, Final
 
 from trivet_client.client import BaseClient
 from trivet_client.errors import ConnectionLost
-from trivet_client.recipes.base import repeating_view
+from trivet_client.recipes.base import repeating_view, step_view
 from trivet_client.recipes.lease import BaseLock, Lease
 from trivet_client.recipes.replication import Confirmed, ReplicatedScript
+from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.failures import NotReplicated
 from trivet_client.recipes.shared.keys import tagged_key
 from trivet_client.recipes.shared.lock import ACQUIRE, RELEASE, RENEW, LockLost
+from trivet_client.slots import key_slot
 
 _SLOW_ATTEMPTS: Final = 5
 
@@ -34,16 +36,17 @@ class Lock(BaseLock[FencedLease]):
     `async with lock as lease:` gives a `FencedLease`. The start of the block can raise LockTimeout, and its end
     LockLost.
 
-    ttl_s      the lock expires this long after its last renewal
-    timeout_s  how long to wait for other holders; None: for ever, 0: one attempt. While the shard is down, the
-               client's `retry_timeout_s` applies instead.
-    watchdog   renew in the background after a third of the TTL, and retry after errors. Without it, the holder
-               calls `lease.renew()`.
-    replicas   how many replicas must confirm the lock and each renewal; None: all that are up
-    drift      the lease ends early by this share of the TTL, because the server's clock may run faster
+    ttl_s       the lock expires this long after its last renewal
+    timeout_s   how long to wait for other holders; None: for ever, 0: one attempt. While the shard is down, the
+                client's `retry_timeout_s` applies instead.
+    watchdog    renew in the background after a third of the TTL, and retry after errors. Without it, the holder
+                calls `lease.renew()`.
+    replicas    how many replicas must confirm the lock and each renewal; None: all that are up
+    drift       the lease ends early by this share of the TTL, because the server's clock may run faster
+    remember_s  the server keeps the last token for this long, and after that relies on its clock to give a greater one.
+                It must exceed the difference between the clocks of the servers, and any step back of a clock.
 
-    A release wakes one waiter, but a new caller can come first. The server remembers the last token for a day, and
-    after that relies on its clock to give a greater one.
+    A release wakes one waiter, but a new caller can come first.
 
     The watchdog stops when the task or thread that acquired the lease has ended and nothing refers to the lease. The
     thread of a pool does not end with its job, so use a block there.
@@ -59,25 +62,35 @@ class Lock(BaseLock[FencedLease]):
         watchdog: bool = True,
         replicas: int | None = None,
         drift: float = 0.01,
+        remember_s: float = 86400,
     ) -> None:
         super().__init__(name, ttl_s, timeout_s, watchdog, drift)
         self._client = repeating_view(client)
         self._replicas = replicas
+        self._remember_ms = checks.milliseconds("remember_s", remember_s, 1)
         self._key = tagged_key("lock", name)
         self._wanted_key = self._key + b":wanted"
         self._wake_key = self._key + b":wake"
-        self._acquire_script = ReplicatedScript(self._client, ACQUIRE, replicas, is_exclusive=True)
-        self._renew_script = ReplicatedScript(self._client, RENEW, replicas, is_exclusive=True)
-        self._release_once = self._client.with_options(retry_lost="never").register_script(RELEASE)
+        self._acquire_script = ReplicatedScript(self._for("acquire"), ACQUIRE, replicas, is_exclusive=True)
+        self._renew_script = ReplicatedScript(self._for("renew"), RENEW, replicas, is_exclusive=True)
+        self._release_once = self._for("release").with_options(retry_lost="never").register_script(RELEASE)
 
     async def locked(self) -> bool:
         """Return whether anyone holds the lock."""
-        return bool(await self._client.exists(self._key))
+        return bool(await self._for("locked").exists(self._key))
+
+    def _for(self, step: str) -> BaseClient[bytes]:
+        return step_view(self._client, self, step)
+
+    def _outage_s(self, since: float) -> float:
+        shell = self._client._dispatcher.runtime.shell()
+        lost_s = shell.apply(shell.machine.shards.outages.lost_s, key_slot(self._key), since)
+        return min(lost_s, self._client.options.retry_timeout_s)
 
     async def _attempt(self, owner: bytes) -> FencedLease | float:
         keys = self._key, self._key + b":token", self._wanted_key
         for _ in range(_SLOW_ATTEMPTS):
-            step = await self._acquire_script(keys, (owner, self._ttl_ms), lambda reply: reply > 0)
+            step = await self._acquire_script(keys, (owner, self._ttl_ms, self._remember_ms), lambda reply: reply > 0)
             if step.reply < 0:
                 return -int(step.reply) / 1000
             if self._is_fresh(step.sent_at):
@@ -85,7 +98,7 @@ class Lock(BaseLock[FencedLease]):
         raise LockLost(f"acquiring the lock {self.name!r} takes more than half of its TTL: increase ttl_s")
 
     async def _wait(self, seconds: float) -> None:
-        await self._client.blpop([self._wake_key], max(seconds, 0.002))
+        await self._for("wait").blpop([self._wake_key], max(seconds, 0.002))
 
     async def _renew(self, lease: Lease) -> float | None:
         # Each attempt extends the key. After the end of the lease, that would only keep other callers out.
@@ -100,5 +113,5 @@ class Lock(BaseLock[FencedLease]):
             return bool(await self._release_once(keys, (owner,)))
         except ConnectionLost:
             # The first attempt may have freed the lock, so this reply does not show a loss.
-            await self._client.eval(RELEASE, len(keys), *keys, owner)
+            await self._for("release").eval(RELEASE, len(keys), *keys, owner)
             return True

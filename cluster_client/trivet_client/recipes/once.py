@@ -14,16 +14,17 @@ class OnceRecipe(Recipe):
     def __init__(self, client: BaseClient[Any], kind: str, name: str | bytes, replicas: int | None) -> None:
         super().__init__(client, kind, name)
         self._replicas = None if replicas is None else checks.count("replicas", replicas, 0)
-        self._scripts: dict[str, ReplicatedScript] = {}
+        self._scripts: dict[tuple[str, str], ReplicatedScript] = {}
 
-    async def _once(self, source: str, key: bytes, *args: Argument) -> bytes:
+    async def _once(self, step: str, source: str, key: bytes, *args: Argument, has_alternative: bool = False) -> bytes:
         """Run a script of `receipts.once()`, wait for the replicas, and return its result."""
-        if source not in self._scripts:
-            self._scripts[source] = ReplicatedScript(self._client, source, self._replicas)
+        if (step, source) not in self._scripts:
+            self._scripts[step, source] = ReplicatedScript(self._for(step), source, self._replicas)
         caller, sequence = CALLERS.borrow()
         try:
             keys = key, b"%b:receipt:%b" % (key, caller)
-            step = await self._scripts[source](keys, (*args, sequence, repeat_window_ms(self._client.options)))
+            args += sequence, repeat_window_ms(self._client.options)
+            confirmed = await self._scripts[step, source](keys, args, has_alternative=has_alternative)
         finally:
             CALLERS.give_back(caller)
-        return bytes(step.reply)
+        return bytes(confirmed.reply)

@@ -1,6 +1,5 @@
 """A lock on a majority of independent servers (Redis documentation, "Distributed Locks with Redis")."""
 
-import logging
 import random
 from collections.abc import Iterable
 from typing import Any, Final
@@ -8,7 +7,7 @@ from typing import Any, Final
 from trivet_client.client import BaseClient
 from trivet_client.clock import monotonic
 from trivet_client.errors import ClientError, ClusterUnavailable
-from trivet_client.recipes.base import repeating_view
+from trivet_client.recipes.base import repeating_view, step_view, warn
 from trivet_client.recipes.lease import BaseLock, Lease
 from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.failures import is_temporary
@@ -17,7 +16,7 @@ from trivet_client.recipes.shared.lock import CLAIM, RELEASE, RENEW
 from trivet_client.runtime import sleep
 from trivet_client.tasks import Task, shielded
 
-_LOG: Final = logging.getLogger("trivet_client")
+_STEPS: Final = {CLAIM: "acquire", RENEW: "renew", RELEASE: "release"}
 # Random pauses separate callers that have split the votes.
 _PAUSE_S: Final = (0.02, 0.2)
 
@@ -51,10 +50,10 @@ class Redlock(BaseLock[Lease]):
             server_timeout_s = min(ttl_s / 10, 0.25)
         checks.number("server_timeout_s", server_timeout_s, 0.001, self._validity_s / 3)
         self._clients = [repeating_view(client).with_options(retry_timeout_s=server_timeout_s) for client in clients]
+        self._client = self._clients[0]
         self._key = tagged_key("redlock", name)
         self._majority = len(clients) // 2 + 1
         self._dispensable = len(clients) - self._majority
-        self._has_majority = True
 
     async def _attempt(self, owner: bytes) -> Lease | float:
         sent_at = monotonic()
@@ -87,7 +86,14 @@ class Redlock(BaseLock[Lease]):
         """Return the replies that arrive in time. Raise a lasting error if such errors rule a majority out."""
         # With its own value for each client, a server that two clients lead to has only one vote.
         tasks = [
-            Task(client.eval, script, 1, self._key, b"%b:%d" % (owner, number), self._ttl_ms)
+            Task(
+                step_view(client, self, _STEPS[script]).eval,
+                script,
+                1,
+                self._key,
+                b"%b:%d" % (owner, number),
+                self._ttl_ms,
+            )
             for number, client in enumerate(self._clients)
         ]
         votes, lasting = [], []
@@ -99,7 +105,6 @@ class Redlock(BaseLock[Lease]):
                     lasting.append(error)
         if len(lasting) > self._dispensable:
             raise lasting[0]
-        had_majority, self._has_majority = self._has_majority, len(votes) >= self._majority
-        if had_majority and not self._has_majority:
-            _LOG.warning("Only %d of %d servers of the lock %r reply", len(votes), len(self._clients), self.name)
+        if len(votes) < self._majority:
+            warn(self._client, "Only %d of %d servers of the lock %r reply", len(votes), len(self._clients), self.name)
         return votes

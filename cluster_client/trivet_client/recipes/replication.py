@@ -1,4 +1,4 @@
-"""Steps that count only when replicas have them: a script, and WAIT on the same connection.
+"""Steps that count only when replicas have them: a script, and a WAIT that it shares (`core/group_commit.py`).
 
 A step with too few confirmations runs again, on the primary that serves it then. Its first reply is never accepted
 later, because it may come from a primary that has been replaced. Since Redis 7.2, WAIT covers only the writes of its
@@ -14,12 +14,14 @@ import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
+from weakref import WeakKeyDictionary
 
 from trivet_client.arguments import Argument
 from trivet_client.client import BaseClient
 from trivet_client.clock import monotonic
 from trivet_client.connection import open_connection
-from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionLost
+from trivet_client.core.calls import Call, Confirmation
+from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionLost, server_error
 from trivet_client.options import Options
 from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.failures import NotReplicated
@@ -27,6 +29,7 @@ from trivet_client.recipes.shared.replication import counting_replicas, disconne
 from trivet_client.slots import key_slot
 from trivet_client.topology import Shard
 from trivet_wire.addresses import Address
+from trivet_wire.reply_reader import ErrorReply
 
 _FIRST_WAIT_MS: Final = 200
 _LONGEST_WAIT_MS: Final = 1600
@@ -36,6 +39,10 @@ _COUNT_EVERY_S: Final = 0.1
 _LOOK_EVERY_S: Final = 0.5
 _ENDED_FOR_S: Final = 1.0
 _ANSWER_S: Final = 0.25
+_WITHOUT_WAIT: Final = (
+    "the primary has stored the write, but refuses WAIT, so no replica has confirmed it: "
+    "let the user run WAIT, or give the recipe replicas=0"
+)
 
 
 class Confirmed(NamedTuple):
@@ -43,6 +50,29 @@ class Confirmed(NamedTuple):
     replicas: int
     sent_at: float
     is_synchronous: bool = False
+    # The error of a server that does not let this client run WAIT.
+    refusal: ErrorReply | None = None
+
+
+class _Count(NamedTuple):
+    """What a primary has said about its replicas."""
+
+    live: int = 0
+    is_synchronous: bool = False
+    counted_at: float = -math.inf
+
+
+class _Knowledge:
+    """What all recipes of a client have learned. An application may well make a new `Lock` for each request."""
+
+    def __init__(self) -> None:
+        self.counts: dict[object, _Count] = {}
+        self.looked_at: dict[Shard, float] = {}
+        self.findings: dict[Shard, tuple[int, float]] = {}
+
+
+# By the runtime of each client.
+_KNOWLEDGE: Final[WeakKeyDictionary[object, _Knowledge]] = WeakKeyDictionary()
 
 
 class _EndedReplicas:
@@ -52,10 +82,10 @@ class _EndedReplicas:
     a short partition. A replica that is only silent never counts.
     """
 
-    def __init__(self, client: BaseClient[Any]) -> None:
+    def __init__(self, client: BaseClient[Any], knowledge: _Knowledge) -> None:
         self._client = client
-        self._looked_at: dict[Shard, float] = {}
-        self._findings: dict[Shard, tuple[int, float]] = {}
+        self._looked_at = knowledge.looked_at
+        self._findings = knowledge.findings
 
     def count(self, shard: Shard) -> int:
         ended, found_at = self._findings.get(shard, (0, 0.0))
@@ -113,12 +143,11 @@ class ReplicatedScript:
     def __init__(self, client: BaseClient[Any], source: str, replicas: int | None, is_exclusive: bool = False) -> None:
         self._client = client
         skips_ended = replicas is None and not is_exclusive and client._dispatcher.clustered
-        self._ended = _EndedReplicas(client) if skips_ended else None
+        knowledge = _KNOWLEDGE.setdefault(client._dispatcher.runtime, _Knowledge())
+        self._ended = _EndedReplicas(client, knowledge) if skips_ended else None
         self._script = client.register_script(source)
         self._counting_script = client.register_script(counting_replicas(source))
-        # For each primary: how many live replicas it has counted, and when.
-        self._counts: dict[object, tuple[int, float]] = {}
-        self._is_synchronous = False
+        self._counts = knowledge.counts if replicas is None else {}
         self._replicas = None if replicas is None else checks.count("replicas", replicas, 0)
 
     async def __call__(
@@ -127,6 +156,7 @@ class ReplicatedScript:
         args: Sequence[Argument],
         has_written: Callable[[Any], bool] = bool,
         timeout_s: float = math.inf,
+        has_alternative: bool = False,
     ) -> Confirmed:
         """Raises NotReplicated after `retry_timeout_s` or `timeout_s`. `has_written` tells which replies need WAIT."""
         if self._replicas is None and not self._client.topology.shards:
@@ -136,16 +166,22 @@ class ReplicatedScript:
         if self._ended is not None:
             await self._ended.look(keys[0], has_missed_one=False)
         primary, known = self._shard_of(keys[0])
-        live, counted_at = self._counts.get(primary, (0, -math.inf))
-        asked = 0 if self._is_synchronous else max(known, live)
+        live, is_synchronous, counted_at = self._counts.get(primary) or _Count()
+        asked = 0 if is_synchronous else max(known, live)
         should_count = not asked or monotonic() - counted_at > _COUNT_EVERY_S
         failure = None
         while True:
             try:
-                step, live = await self._run(keys, args, asked, wait_ms, should_count)
+                counts = should_count and self._replicas is None
+                call = (self._counting_script if counts else self._script).make_call(keys, args)
+                call.confirmation = Confirmation(asked, wait_ms) if asked else None
+                call.has_alternative, call.may_have_run = has_alternative, failure is not None
+                step, live = await self._run(call, keys[0], counts)
                 wanted = max(asked, live, self._shard_of(keys[0])[1])
                 if step.is_synchronous or not has_written(step.reply) or step.replicas >= wanted:
                     return step
+                if step.refusal is not None:
+                    raise server_error(ErrorReply(f"{step.refusal} ({_WITHOUT_WAIT})"))
                 failure = NotReplicated(f"{step.replicas} of {wanted} replicas have confirmed the write to {keys[0]!r}")
                 if step.replicas < asked:
                     await self._client.refresh_topology()
@@ -155,10 +191,10 @@ class ReplicatedScript:
                         raise failure
                     wanted, wait_ms = self._shard_of(keys[0])[1], min(2 * wait_ms, _LONGEST_WAIT_MS)
                 asked, should_count = wanted, True
-            except ClusterUnavailable as error:
-                if failure is None:
+            except (ClusterUnavailable, ConnectionLost) as error:
+                if failure is None or error is failure:
                     raise
-                # That error would promise that nothing has run.
+                # An earlier attempt has certainly run.
                 raise failure from error
 
     def _shard_of(self, key: bytes) -> tuple[object, int]:
@@ -171,27 +207,18 @@ class ReplicatedScript:
         ended = 0 if self._ended is None else self._ended.count(shard)
         return shard.primary, len(shard.replicas) + len(shard.cut_off) - ended
 
-    async def _run(
-        self, keys: Sequence[bytes], args: Sequence[Argument], wanted: int, wait_ms: int, should_count: bool
-    ) -> tuple[Confirmed, int]:
-        """Return the step, and the live replicas of its primary if they were counted, else 0."""
-        script = self._counting_script if should_count and self._replicas is None else self._script
-        sent_at = monotonic()
-        confirmed = live = 0
-        if wanted:
-            pipeline = self._client.pipeline()
-            promise = pipeline.run_script(script, keys, args)
-            replicas = pipeline.wait(wanted, wait_ms)
-            _, waited = await pipeline.execute(raise_on_error=False)
-            reply = promise.result()
-            if not isinstance(waited, ConnectionLost | ClusterUnavailable):
-                confirmed = replicas.result()
-        else:
-            reply = await script(keys, args)
-        if script is self._counting_script:
+    async def _run(self, call: Call, key: bytes, counts: bool) -> tuple[Confirmed, int]:
+        """Return the step, and the live replicas of its primary if its script `counts` them, else 0."""
+        sent_at, live = monotonic(), 0
+        reply = self._client._decode(await self._client._dispatcher.reply(call))
+        if counts:
             live, reply, members = reply
-            self._counts[self._shard_of(keys[0])[0]] = live, sent_at
-            self._is_synchronous = members > 0
+            self._counts[self._shard_of(key)[0]] = _Count(live, members > 0, sent_at)
             if members:
                 return Confirmed(reply, members - 1, sent_at, is_synchronous=True), live
-        return Confirmed(reply, confirmed, sent_at), live
+        waited = 0 if call.confirmation is None else call.confirmation.reply
+        if not isinstance(waited, ErrorReply):
+            return Confirmed(reply, waited, sent_at), live
+        # A primary that has just been replaced refuses WAIT, too.
+        is_lasting = waited.code in ("ERR", "NOPERM") and "with replica instances" not in str(waited)
+        return Confirmed(reply, 0, sent_at, refusal=waited if is_lasting else None), live

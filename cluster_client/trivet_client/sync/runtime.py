@@ -3,10 +3,11 @@
 import time
 import weakref
 from collections.abc import Callable
-from inspect import iscoroutine, iscoroutinefunction
+from typing import Any
 
+from trivet_client.callbacks import not_async, plain_function
 from trivet_client.shells.blocking import BlockingShell
-from trivet_client.shells.shell import MachineMaker, T
+from trivet_client.shells.shell import MachineMaker
 
 __all__ = ["RunningShell", "Runtime", "checked_callback", "sleep"]
 
@@ -56,18 +57,10 @@ def sleep(seconds: float) -> None:
     time.sleep(seconds)
 
 
-def checked_callback(name: str, function: Callable[[T], object]) -> Callable[[T], None]:
-    """Raise TypeError for an async function. A lambda that returns a coroutine shows that only when it is called."""
-    refusal = f"the blocking client cannot await {name}; pass a plain function, or use the async client"
-    if iscoroutinefunction(function) or iscoroutinefunction(type(function).__call__):
-        raise TypeError(refusal)
-
-    def call(argument: T) -> None:
-        if iscoroutine(result := function(argument)):
-            result.close()
-            raise TypeError(refusal)
-
-    return call
+def checked_callback(name: str, function: Callable[..., object], awaits_task: bool = True) -> Callable[..., Any]:
+    """Raise TypeError for an async function, now or when it is called."""
+    plain_function(name, function)
+    return lambda *arguments, **keywords: not_async(name, function(*arguments, **keywords))
 
 
 def _close_all(shells: dict[int, BlockingShell]) -> None:

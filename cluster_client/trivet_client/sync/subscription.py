@@ -44,7 +44,7 @@ class Subscription(Generic[V]):
         self._first_topics = _topics(channels, patterns, shard_channels)
         self._dispatcher = dispatcher
         self._decode = decode
-        self._on_gap = None if on_gap is None else checked_callback("on_gap", on_gap)
+        self._on_gap = None if on_gap is None else checked_callback("on_gap", on_gap, awaits_task=False)
         self._is_after_gap = False
         self._started: tuple[RunningShell, Subscriber] | None = None
 

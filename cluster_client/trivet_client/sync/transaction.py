@@ -18,7 +18,7 @@ from trivet_client.porting import advise, as_in_redis_py
 from trivet_client.sync.dispatcher import Dispatcher
 from trivet_client.sync.pipeline import Pipeline
 from trivet_client.sync.runner import Runner
-from trivet_client.sync.runtime import sleep
+from trivet_client.sync.runtime import checked_callback, sleep
 from trivet_wire.reply_reader import Reply
 
 T = TypeVar("T")
@@ -120,7 +120,7 @@ def retry_transaction(
     Return the result of `body`, and the replies of EXEC if `body` is written as for redis-py.
     """
     deadline = monotonic() + dispatcher.options.retry_timeout_s
-    attempts = 0
+    attempts, body = 0, checked_callback("body", body)
     while True:
         try:
             with watch() as transaction:

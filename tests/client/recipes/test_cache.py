@@ -133,7 +133,7 @@ async def test_callers_share_a_load_while_the_server_refuses(shell, single, capl
             for _ in range(3):
                 tasks.start_soon(cache.get_or_load, "key", failing)
             await eventually(lambda: len(waits), 3)
-            assert caplog.text.count("is unavailable") == 4
+            assert caplog.text.count("is unavailable") == 1
             await cache.invalidate("other")
         assert await cache.get_or_load("key", returning(2)) == 2
     finally:

@@ -6,7 +6,7 @@
     lock:{name}:wake     a list that then gets one element at a release, for the longest waiter
 
 A token is the server's time in microseconds, or the latest token plus one if that is greater. So tokens grow if either
-the latest token survives a failover or the clocks agree. It is kept until the clock has passed it by a day.
+the latest token survives a failover or the clocks agree. It is kept until the clock has passed it by `remember_s`.
 """
 
 from typing import Final
@@ -32,7 +32,8 @@ local owner = redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2], 'GET')
 return (not owner or owner == ARGV[1]) and 1 or 0
 """
 
-# KEYS: lock, token, wanted. ARGV: owner, TTL. Returns a new token, also when repeated, or minus the ms to wait.
+# KEYS: lock, token, wanted. ARGV: owner, TTL, how long to keep the token.
+# Returns a new token, also when repeated, or minus the ms to wait.
 ACQUIRE: Final = f"""
 local owner = redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2], 'GET')
 if owner == ARGV[1] then
@@ -44,7 +45,7 @@ elseif owner then
 end
 {NOW}
 local function store(token)
-    local until_ms = string.format('%d', token / 1000 + 86400000)
+    local until_ms = string.format('%d', token / 1000 + ARGV[3])
     return tonumber(redis.call('SET', KEYS[2], string.format('%d', token), 'PXAT', until_ms, 'GET')) or 0
 end
 local latest = store(now_us)

@@ -2,6 +2,8 @@
 
 from typing import Any, Protocol
 
+from trivet_client.callbacks import plain_function
+
 
 class Serializer(Protocol):
     """An object with `dumps` and `loads`, such as the modules `json`, `orjson` and `msgpack`."""
@@ -16,4 +18,6 @@ class Serializer(Protocol):
 def checked_serializer(serializer: Serializer) -> Serializer:
     if not all(callable(getattr(serializer, name, None)) for name in ("dumps", "loads")):
         raise TypeError(f"serializer must have the functions dumps and loads, unlike {serializer!r}")
+    for name in ("dumps", "loads"):
+        plain_function(f"serializer.{name}", getattr(serializer, name))
     return serializer

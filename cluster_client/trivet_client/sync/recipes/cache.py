@@ -13,6 +13,7 @@ from typing import Any, Final, ParamSpec, TypeVar, cast
 from attrs import Factory, define, frozen
 
 from trivet_client.arguments import Argument, encode_argument
+from trivet_client.callbacks import plain_function
 from trivet_client.clock import monotonic
 from trivet_client.errors import ClientError
 from trivet_client.recipes.shared import cache, checks
@@ -20,10 +21,11 @@ from trivet_client.recipes.shared.failures import is_temporary, unique_id
 from trivet_client.recipes.shared.functions import arguments_key, identify
 from trivet_client.recipes.shared.serializers import Serializer, checked_serializer
 from trivet_client.sync.client import BaseClient
+from trivet_client.sync.recipes.base import hasty_view, log_failure, step_view
 from trivet_client.sync.recipes.cached_function import CachedFunction, Decorator, with_invalidate
 from trivet_client.sync.recipes.once import OnceRecipe
 from trivet_client.sync.recipes.renewal import Renewal
-from trivet_client.sync.runtime import sleep
+from trivet_client.sync.runtime import checked_callback, sleep
 from trivet_client.sync.tasks import Event, scheduler, shielded
 
 P = ParamSpec("P")
@@ -33,6 +35,14 @@ _Loader = Callable[[], Any]
 _LOG: Final = logging.getLogger("trivet_client")
 _FIRST_PAUSE_S: Final = 0.005
 _LONGEST_PAUSE_S: Final = 0.2
+# The scripts without which a caller can go on, with the names of their steps.
+_OPTIONAL: Final = {
+    cache.READ: "get_or_load",
+    cache.PEEK: "get",
+    cache.RENEW: "renew",
+    cache.RELEASE: "release",
+    cache.STORE: "store",
+}
 
 
 @frozen
@@ -93,15 +103,15 @@ class Cache(OnceRecipe):
         self._wait_timeout_s = checks.timeout("wait_timeout_s", wait_timeout_s)
         self._serializer = checked_serializer(serializer)
         checks.milliseconds("server_timeout_s", server_timeout_s)
-        view = self._client.with_options(retry_timeout_s=server_timeout_s, fail_fast=True)
-        sources = cache.READ, cache.PEEK, cache.RENEW, cache.RELEASE, cache.STORE
-        self._optional_scripts = {source: view.register_script(source) for source in sources}
+        view = hasty_view(self._client, server_timeout_s)
+        self._optional_scripts = {
+            source: step_view(view, self, step).register_script(source) for source, step in _OPTIONAL.items()
+        }
         self._local_loads: dict[tuple[object, _Entry], _LocalLoad] = {}
 
     def get_or_load(self, key: Argument, loader: Callable[[], T], *, ttl_s: float | None = None) -> T:
         """Return the cached value, or load and store it. Each caller gets the value as the serializer restores it."""
-        if not callable(loader):
-            raise TypeError(f"loader must be a function, not {type(loader).__name__}")
+        loader = checked_callback("loader", loader)
         return self._get_or_load(_Entry(self._key(key)), loader, self._checked_ttl_ms(ttl_s))
 
     def get(self, key: Argument, default: Any = None) -> Any:
@@ -118,11 +128,11 @@ class Cache(OnceRecipe):
         All cached functions with this key then return the value.
         """
         ttl_ms = self._jittered(self._checked_ttl_ms(ttl_s))
-        self._replace(cache.SET, self._key(key), "", "", self._serializer.dumps(value), ttl_ms, self._stale_ms)
+        self._replace("set", cache.SET, self._key(key), "", "", self._serializer.dumps(value), ttl_ms, self._stale_ms)
 
     def invalidate(self, key: Argument) -> None:
         """Delete the key's values. A running load stores nothing. Raises ClientError if the server is down."""
-        self._replace(cache.INVALIDATE, self._key(key))
+        self._replace("invalidate", cache.INVALIDATE, self._key(key))
 
     def cached(
         self, *, key: Callable[..., Argument] | None = None, ttl_s: float | None = None, name: str | None = None
@@ -143,13 +153,14 @@ class Cache(OnceRecipe):
           name them in the key. Two closures with different objects that exist in one process at once never share.
         """
         ttl_ms = self._checked_ttl_ms(ttl_s)
-        if key is not None and not callable(key):
-            raise TypeError(f"key must be a function, not {type(key).__name__}")
+        if key is not None:
+            plain_function("key", key)
         if name is not None:
             checks.name("name", name)
 
         def decorate(function: Callable[P, T]) -> CachedFunction[P, T]:
             signature = inspect.signature(function)
+            load: Callable[P, T] = checked_callback("a cached function", function)
             # A closure's variables can still be assigned after its definition, so this waits for the first call.
             identity = functools.cache(
                 functools.partial(identify, function, key is not None, name, unique_id().decode())
@@ -166,7 +177,7 @@ class Cache(OnceRecipe):
             @functools.wraps(function)
             def wrapper(*args: P.args, **kwargs: P.kwargs) -> T:
                 entry = _Entry(self._key(key_of(*args, **kwargs)), identity().text and f":{identity().text}")
-                return self._get_or_load(entry, lambda: function(*args, **kwargs), ttl_ms)
+                return self._get_or_load(entry, lambda: load(*args, **kwargs), ttl_ms)
 
             def invalidate(*args: P.args, **kwargs: P.kwargs) -> None:
                 self.invalidate(key_of(*args, **kwargs))
@@ -253,11 +264,11 @@ class Cache(OnceRecipe):
     def _load(self, loader: _Loader) -> bytes:
         return encode_argument(self._serializer.dumps(loader()))
 
-    def _replace(self, script: str, key: bytes, *args: Argument) -> None:
+    def _replace(self, step: str, script: str, key: bytes, *args: Argument) -> None:
         for place in self._local_loads.copy():
             if place[1].key == key:
                 self._local_loads.pop(place, None)
-        self._once(script, key, *args)
+        self._once(step, script, key, *args)
 
     def _try(self, script: str, entry: _Entry, owner: bytes, *args: Argument) -> Any:
         """Return the script's reply, or None if the server is down."""
@@ -266,7 +277,7 @@ class Cache(OnceRecipe):
         except ClientError as error:
             if not is_temporary(error):
                 raise
-            _LOG.warning("The cache entry %r is unavailable (%s); continuing without it", entry.key, error)
+            log_failure(self._client, error, "The cache %r is unavailable, so its callers go on without it", self.name)
             return None
 
     def _checked_ttl_ms(self, ttl_s: float | None) -> int:

@@ -9,7 +9,7 @@ from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.failures import repeat_window_ms, unique_id
 from trivet_client.recipes.shared.fence import EXECUTE, MAX_TOKEN, StaleToken, fence_key
 from trivet_client.sync.client import BaseClient
-from trivet_client.sync.recipes.base import repeating_view
+from trivet_client.sync.recipes.base import repeating_view, step_view
 from trivet_client.sync.recipes.replication import ReplicatedScript
 
 
@@ -25,7 +25,8 @@ class Fence:
         self._key = checks.name("key", key)
         self._token_key = fence_key(self._key)
         # The replies are the caller's data, so they are decoded as the client does.
-        self._script = ReplicatedScript(client.with_options(retry_lost="always"), EXECUTE, replicas, is_exclusive=True)
+        view = step_view(client.with_options(retry_lost="always"), self, "execute")
+        self._script = ReplicatedScript(view, EXECUTE, replicas, is_exclusive=True)
 
     def execute(self, token: int, *command: Argument) -> Any:
         """Run a command on the key once, and return its reply as a script does. Raises StaleToken.
@@ -46,4 +47,4 @@ class Fence:
 
     def forget(self) -> None:
         """Delete the greatest token, when the key is no longer used. Any token passes afterwards."""
-        self._client.delete(self._token_key)
+        step_view(self._client, self, "forget").delete(self._token_key)

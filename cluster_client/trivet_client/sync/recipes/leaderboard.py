@@ -8,6 +8,7 @@ from trivet_client.commands.base import V
 from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.leaderboard import CLEAR, MAX_SCORE, READ, REMOVE, WRITE, Standing, standings
 from trivet_client.sync.client import BaseClient
+from trivet_client.sync.recipes.base import step_view
 from trivet_client.sync.recipes.once import OnceRecipe
 
 
@@ -30,7 +31,7 @@ class Leaderboard(OnceRecipe, Generic[V]):
     ) -> None:
         super().__init__(client, "leaderboard", name, replicas)
         self._lowest_first = checks.choice("lowest_first", lowest_first, False, True)
-        self._reader: BaseClient[V] = client.with_options(
+        self._reader: BaseClient[V] = step_view(client, self, "read").with_options(
             read_from_replicas=read_from_replicas, retry_lost="safe", use_near_cache=False
         )
         self._read_script = self._reader.register_script(READ, read_only=True)
@@ -49,11 +50,11 @@ class Leaderboard(OnceRecipe, Generic[V]):
 
     def remove(self, member: Argument) -> bool:
         """Remove the member, and return whether it had a score."""
-        return self._once(REMOVE, self._key(), member) == b"1"
+        return self._once("remove", REMOVE, self._key(), member) == b"1"
 
     def clear(self) -> None:
         """Remove all members."""
-        self._once(CLEAR, self._key())
+        self._once("clear", CLEAR, self._key())
 
     def size(self) -> int:
         """Return the number of members."""
@@ -74,7 +75,7 @@ class Leaderboard(OnceRecipe, Generic[V]):
 
     def _write(self, option: str, member: Argument, score: float) -> float:
         checks.number("score", score, -MAX_SCORE, MAX_SCORE)
-        return float(self._once(WRITE, self._key(), option, score, member))
+        return float(self._once("write", WRITE, self._key(), option, score, member))
 
     def _read(self, first: int, last: int, *member: Argument, with_ties: bool = False) -> list[Standing[V]]:
         args = [int(self._lowest_first), int(with_ties), first, last, *member]

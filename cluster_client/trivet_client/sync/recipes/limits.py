@@ -1,7 +1,6 @@
 # Generated from trivet_client/recipes/limits.py by generate.py. Do not edit.
 """Rate limits. `shared/limits.py` has their algorithms."""
 
-import logging
 from typing import Any, ClassVar, Final, Literal
 
 from trivet_client.arguments import Argument
@@ -10,11 +9,10 @@ from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.failures import CALLERS, is_temporary, repeat_window_ms
 from trivet_client.recipes.shared.limits import FIXED_WINDOW, SLIDING_WINDOW, TOKEN_BUCKET, Decision
 from trivet_client.sync.client import BaseClient
-from trivet_client.sync.recipes.base import Recipe
+from trivet_client.sync.recipes.base import Recipe, hasty_view, warn
 
 OnFailure = Literal["raise", "allow", "deny"]
 
-_LOG: Final = logging.getLogger("trivet_client")
 _FAILURE_S: Final = 1.0
 
 
@@ -49,10 +47,9 @@ class RateLimit(Recipe):
             timeout_s = _FAILURE_S if timeout_s is None else checks.number("timeout_s", timeout_s, 0.001)
             self._client = self._client.with_options(retry_timeout_s=timeout_s)
         if on_failure != "raise":
-            self._client = self._client.with_options(fail_fast=True)
+            self._client = hasty_view(self._client, self._client.options.retry_timeout_s)
         self._remember_ms = repeat_window_ms(self._client.options)
-        self._script = self._client.register_script(self._SOURCE)
-        self._is_failing = False
+        self._script = self._for("hit").register_script(self._SOURCE)
 
     def hit(self, subject: Argument = "", cost: int = 1) -> Decision:
         """Spend `cost` if all of it is available. A refused hit costs nothing, and a cost of 0 only looks.
@@ -68,21 +65,17 @@ class RateLimit(Recipe):
         except ClientError as error:
             if self._on_failure == "raise" or not is_temporary(error):
                 raise
-            if not self._is_failing:
-                _LOG.warning(
-                    "The limit %r will %s hits while it is unavailable: %s", self.name, self._on_failure, error
-                )
-            self._is_failing = True
+            message = f"The limit %r will {self._on_failure} hits while it is unavailable: %s"
+            warn(self._client, message, self.name, error)
             allowed = self._on_failure == "allow"
             return Decision(allowed, 0, 0.0 if allowed else _FAILURE_S, error)
         finally:
             CALLERS.give_back(caller)
-        self._is_failing = False
         return Decision(True, reply) if isinstance(reply, int) else Decision(False, reply[0], reply[1] / 1000)
 
     def reset(self, subject: Argument = "") -> None:
         """Forget the hits of a subject."""
-        self._client.unlink(self._key(self._period_ms, subject))
+        self._for("reset").unlink(self._key(self._period_ms, subject))
 
 
 class FixedWindow(RateLimit):

@@ -2,13 +2,13 @@
 """A work queue on a stream. `shared/queue.py` describes its keys."""
 
 import hashlib
-import inspect
 import logging
 import math
 from collections.abc import Callable
 from datetime import datetime
 from typing import Any, Final
 
+from trivet_client.callbacks import NotAwaited, not_async
 from trivet_client.clock import monotonic
 from trivet_client.errors import ClientError
 from trivet_client.recipes.shared import checks
@@ -16,10 +16,10 @@ from trivet_client.recipes.shared import queue as scripts
 from trivet_client.recipes.shared.failures import is_temporary, repeat_window_ms, unique_id
 from trivet_client.recipes.shared.queue import DeadLetter, Job, QueueCounts, Receipt
 from trivet_client.sync.client import BaseClient
-from trivet_client.sync.recipes.base import Recipe
+from trivet_client.sync.recipes.base import Recipe, log_failure
 from trivet_client.sync.recipes.renewal import Renewal
 from trivet_client.sync.recipes.replication import ReplicatedScript
-from trivet_client.sync.runtime import sleep
+from trivet_client.sync.runtime import checked_callback, sleep
 
 _LOG: Final = logging.getLogger("trivet_client")
 _LOOK_EVERY_S: Final = scripts.LOOK_EVERY_MS / 1000
@@ -64,11 +64,11 @@ class WorkQueue(Recipe):
         self._max_retry_delay_ms = checks.milliseconds("max_retry_delay_s", max_retry_delay_s, 0)
         self._keys = [self._key() + end for end in (b"", b":dead", b":delayed", b":retries", b":wake", b":alarm")]
         self._jobs, self._dead, _, _, self._wake, _ = self._keys
-        self._enqueue = ReplicatedScript(self._client, scripts.ENQUEUE, replicas)
-        self._take = self._client.register_script(scripts.TAKE)
-        self._ack = self._client.register_script(scripts.ACK)
-        self._extend = self._client.register_script(scripts.EXTEND)
-        self._fail = self._client.register_script(scripts.FAIL)
+        self._enqueue = ReplicatedScript(self._for("enqueue"), scripts.ENQUEUE, replicas)
+        self._take = self._for("take").register_script(scripts.TAKE)
+        self._ack = self._for("ack").register_script(scripts.ACK)
+        self._extend = self._for("extend").register_script(scripts.EXTEND)
+        self._fail = self._for("fail").register_script(scripts.FAIL)
         self._is_stopped = False
 
     def enqueue(
@@ -130,8 +130,7 @@ class WorkQueue(Recipe):
 
         The job is extended while `handler` runs. It has failed if `handler` raises an exception, else it is done.
         """
-        if not callable(handler):
-            raise TypeError(f"handler must be a function, not {type(handler).__name__}")
+        handler = checked_callback("handler", handler)
         while not self._is_stopped:
             try:
                 if job := self._next_job(math.inf, lambda: self._is_stopped):
@@ -139,7 +138,7 @@ class WorkQueue(Recipe):
             except ClientError as error:
                 if not is_temporary(error):
                     raise
-                _LOG.warning("The queue %r is unavailable, the worker keeps trying: %s", self.name, error)
+                log_failure(self._client, error, "The queue %r is unavailable, the worker keeps trying", self.name)
                 sleep(_LOOK_EVERY_S)
 
     def stop(self) -> None:
@@ -148,12 +147,12 @@ class WorkQueue(Recipe):
 
     def counts(self) -> QueueCounts:
         """Return how many jobs wait, are taken, are dead and are delayed."""
-        return QueueCounts(*self._client.eval(scripts.COUNTS, len(self._keys), *self._keys))
+        return QueueCounts(*self._for("counts").eval(scripts.COUNTS, len(self._keys), *self._keys))
 
     def dead_letters(self, count: int = 100, after: DeadLetter | None = None) -> list[DeadLetter]:
         """Return the oldest dead letters, or those that follow `after`. They stay until requeue() or discard()."""
         start = "-" if after is None else f"({after.id}"
-        entries = self._client.xrange(self._dead, start, "+", count=checks.count("count", count))
+        entries = self._for("dead_letters").xrange(self._dead, start, "+", count=checks.count("count", count))
         return [
             DeadLetter(key.decode(), row[b"job"].decode(), row[b"data"], int(row[b"attempts"]), row[b"reason"].decode())
             for key, row in entries
@@ -161,11 +160,11 @@ class WorkQueue(Recipe):
 
     def requeue(self, letter: DeadLetter) -> None:
         """Turn a dead letter into a new job."""
-        self._client.eval(scripts.REQUEUE, len(self._keys), *self._keys, letter.id)
+        self._for("requeue").eval(scripts.REQUEUE, len(self._keys), *self._keys, letter.id)
 
     def discard(self, letter: DeadLetter) -> None:
         """Delete a dead letter."""
-        self._client.xdel(self._dead, letter.id)
+        self._for("discard").xdel(self._dead, letter.id)
 
     def _next_job(self, deadline: float, is_stopped: Callable[[], bool]) -> Job | None:
         waiter = unique_id()
@@ -179,7 +178,7 @@ class WorkQueue(Recipe):
                     if wait_s <= 0:
                         break
                     # Redis 7.0 rounds down to milliseconds, and 0 would wait for ever.
-                    self._client.blpop([self._wake], max(wait_s, 0.002))
+                    self._for("wait").blpop([self._wake], max(wait_s, 0.002))
         return None
 
     def _delay_after_ms(self, attempt: int) -> int:
@@ -192,14 +191,13 @@ class WorkQueue(Recipe):
     def _handle(self, job: Job, handler: Callable[[Job], object]) -> None:
         heartbeat = Renewal(self._visibility_ms / 3000, lambda: self._send_heartbeat(job))
         try:
-            result = handler(job)
+            not_async("handler", handler(job))
+        except NotAwaited:
+            raise
         except Exception as error:
             _LOG.exception("Attempt %d of job %s in the queue %r has failed", job.attempt, job.id, self.name)
             self.fail(job, f"{type(error).__name__}: {error}")
         else:
-            if inspect.iscoroutine(result):
-                result.close()
-                raise TypeError("the handler returned a coroutine that has not run, so its job is not done")
             self.ack(job)
         finally:
             heartbeat.stop()
@@ -208,5 +206,5 @@ class WorkQueue(Recipe):
         try:
             return self.extend(job)
         except ClientError as error:
-            _LOG.warning("Could not extend job %s in the queue %r: %s", job.id, self.name, error)
+            log_failure(self._client, error, "Could not extend job %s in the queue %r", job.id, self.name)
             return True

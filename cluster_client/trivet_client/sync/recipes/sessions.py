@@ -37,14 +37,14 @@ class SessionStore(OnceRecipe):
         self._lifetime_ms = checks.milliseconds("lifetime_s", lifetime_s)
         self._max_sessions = checks.count("max_sessions", max_sessions, 1, 10_000)
         self._serializer = checked_serializer(serializer)
-        self._get = self._client.register_script(sessions.GET)
+        self._get = self._for("get").register_script(sessions.GET)
 
     def create(self, user: str | None, data: Any = None) -> str:
         """Start a session of a user, or with None of a guest. Return its token."""
         group = guest_group() if user is None else group_of(user)
         token, session_id = new_token(group)
         args = user or "", self._serializer.dumps(data), self._lifetime_ms, self._max_sessions
-        self._change(sessions.CREATE, group, session_id, *args)
+        self._change("create", sessions.CREATE, group, session_id, *args)
         return token
 
     def get(self, token: str | None, *, touch: bool = True) -> Session | None:
@@ -60,24 +60,24 @@ class SessionStore(OnceRecipe):
     def save(self, token: str | None, data: Any) -> bool:
         """Replace the session's data. Return False, and store nothing, if it has ended."""
         parsed = parse_token(token)
-        return parsed is not None and self._change(sessions.SAVE, *parsed, self._serializer.dumps(data)) == 1
+        return parsed is not None and self._change("save", sessions.SAVE, *parsed, self._serializer.dumps(data)) == 1
 
     def rotate(self, token: str | None) -> str | None:
         """Replace the token and return the new one, or None if the session has ended. Its lifetime does not restart."""
         if (parsed := parse_token(token)) is None:
             return None
         token, session_id = new_token(parsed[0])
-        return token if self._change(sessions.ROTATE, *parsed, session_id) else None
+        return token if self._change("rotate", sessions.ROTATE, *parsed, session_id) else None
 
     def logout(self, token: str | None) -> bool:
         """End the session. Return False if it had ended before."""
         parsed = parse_token(token)
-        return parsed is not None and self._change(sessions.LOGOUT, *parsed) == 1
+        return parsed is not None and self._change("logout", sessions.LOGOUT, *parsed) == 1
 
     def logout_all(self, user: str, *, keep: str | None = None) -> int:
         """End the user's sessions, except that of the token `keep`. Return their number."""
         _, session_id = parse_token(keep) or ("", "")
-        return self._change(sessions.LOGOUT_OTHERS, group_of(user), session_id)
+        return self._change("logout_all", sessions.LOGOUT_OTHERS, group_of(user), session_id)
 
-    def _change(self, script: str, group: str, session_id: str, *args: bytes | str | int) -> int:
-        return int(self._once(script, self._key(group), session_id, self._idle_ms, *args))
+    def _change(self, step: str, script: str, group: str, session_id: str, *args: bytes | str | int) -> int:
+        return int(self._once(step, script, self._key(group), session_id, self._idle_ms, *args))
