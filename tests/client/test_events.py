@@ -2,14 +2,18 @@
 
 import logging
 
+import anyio
 import pytest
+from opentelemetry.sdk.metrics import MeterProvider
+from opentelemetry.sdk.metrics.export import InMemoryMetricReader
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
+from tests.support.client_checks import eventually
 from tests.support.scripted_server import UNKNOWN, scripted
 from trivet_client import CallEnded, ConnectionFailed, Retry, TopologyChanged, WrongTypeError
-from trivet_client.telemetry import Spans
+from trivet_client.telemetry import Metrics, Spans
 
 pytestmark = pytest.mark.long
 
@@ -77,3 +81,46 @@ async def test_spans_name_transactions_and_the_database(shell, server):
     spans = exporter.get_finished_spans()
     assert [span.name for span in spans] == ["MULTI INCR", "MULTI", "PIPELINE"]
     assert {span.attributes["db.namespace"] for span in spans} == {"3"}
+
+
+async def test_the_span_of_a_recipe_has_its_name(shell, server):
+    async def load():
+        return await client.exists("a")
+
+    provider, exporter = TracerProvider(), InMemorySpanExporter()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    async with shell.Client(*server.address, on_event=Spans(provider)) as client, shell.Lock(client, "secret"):
+        await shell.WorkQueue(client, "secret").enqueue("job")
+        await shell.TokenBucket(client, "secret", limit=1, period_s=1).hit()
+        await shell.SessionStore(client, "secret").create("ada")
+        await shell.Cache(client, "secret", ttl_s=1, server_timeout_s=60, lease_s=600).get_or_load("a", load)
+    assert [span.name for span in exporter.get_finished_spans()] == [
+        *("Lock.acquire", "WorkQueue.enqueue", "TokenBucket.hit", "SessionStore.create"),
+        *("Cache.get_or_load", "EXISTS", "Cache.store", "Lock.release"),
+    ]
+
+
+async def test_metrics_follow_an_outage(shell):
+    async def node(request):
+        return b"-LOADING wait\r\n" if is_loading and request[0] in (b"STRLEN", b"EXISTS") else b":0\r\n"
+
+    def points(name):
+        metrics = reader.get_metrics_data().resource_metrics[0].scope_metrics[0].metrics
+        return [point for metric in metrics if metric.name == name for point in metric.data.data_points]
+
+    def total(name):
+        return sum(point.value for point in points(f"trivet.client.{name}"))
+
+    reader, events, is_loading = InMemoryMetricReader(), [], True
+    hook = Metrics(MeterProvider([reader]), then=events.append)
+    async with scripted(node) as server, shell.Client(*server.address, on_event=hook, retry_timeout_s=60) as client:
+        async with anyio.create_task_group() as tasks:
+            for _ in range(12):
+                tasks.start_soon(client.strlen, "secret")
+            await eventually(lambda: (total("waiting_calls"), total("shard_failures")), (12, 1))
+            await eventually(lambda: total("unavailable_shards") >= 1)
+            is_loading = False
+        assert total("waiting_calls") == 0 < total("retries")
+    (durations,) = points("db.client.operation.duration")
+    assert (durations.count, durations.attributes["db.operation.name"]) == (12, "STRLEN")
+    assert sum(isinstance(event, CallEnded) for event in events) == 12
