@@ -1,9 +1,11 @@
 """What the tests of the client share: concurrent tasks, clients, and faults."""
 
 import random
+import time
 
 import anyio
 
+from trivet_client import ClientError
 from trivet_deploy import LocalCluster, LocalSentinels
 from trivet_deploy.faults.rules import Rule
 from trivet_wire import errors
@@ -19,6 +21,11 @@ def connect(shell, servers, **options):
 
 def machine_of(client):
     return getattr(client, "blocking", client)._dispatcher.runtime.latest.machine
+
+
+def stall(client, seconds):
+    """Block the event loop. A blocking client stands still too, as when another thread keeps the interpreter."""
+    machine_of(client).host.apply(time.sleep, seconds)
 
 
 def refusing_only(servers, *commands):
@@ -47,6 +54,20 @@ async def kill_primary(servers):
 
 async def fail_over(servers):
     servers.failover(*["a"] * isinstance(servers, LocalCluster))
+
+
+async def after(delay_s, function, *arguments):
+    """Return the result or the error of a later call."""
+    await anyio.sleep(delay_s)
+    try:
+        return await function(*arguments)
+    except ClientError as error:
+        return error
+
+
+async def lasting(fault, duration_s):
+    async with fault:
+        await anyio.sleep(duration_s)
 
 
 async def together(*functions):

@@ -370,6 +370,30 @@ async def scores_change_once_and_reads_are_consistent(app):
     return afterwards
 
 
+async def a_crowds_confirmed_jobs_last(shell, servers):
+    """The primary dies while its replica lags, and while callers join and leave the groups of one link."""
+    confirmed = set()
+
+    async def enqueue(data):
+        await anyio.sleep(random.uniform(0, 0.5))
+        await queue.enqueue(data)
+        confirmed.add(data)
+
+    async def crash():
+        servers.slow_down([servers.primary], 40)
+        await anyio.sleep(random.uniform(0.2, 0.5))
+        servers.partition([primary := servers.primary])
+        await anyio.sleep(0.1)
+        servers.kill(primary)
+
+    async with connect(shell, servers, retry_timeout_s=PATIENCE_S) as client:
+        queue = shell.WorkQueue(client, "crowd")
+        assert (await queue.enqueue("first")).replicas == 1
+        await together(crash, *(partial(enqueue, b"%d" % number) for number in range(40)))
+        stored = {fields[b"data"] for _, fields in await client.xrange("queue:{crowd}")}
+    assert len(confirmed) == 40 and confirmed <= stored, "a confirmed job is lost"
+
+
 # These hold even if no step waits for a replica.
 UNCONFIRMED = (
     tokens_follow_the_clock_without_confirmation,

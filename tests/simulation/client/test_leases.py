@@ -3,11 +3,12 @@
 import threading
 import time
 from contextlib import AsyncExitStack
+from functools import partial
 
 import anyio
 import pytest
 
-from tests.simulation.client.applications import connect
+from tests.simulation.client.applications import after, connect, lasting, together
 from tests.support.amount import scaled
 from tests.support.client_checks import eventually
 from trivet_client.recipes import LockLost, LockTimeout, NotReplicated
@@ -88,6 +89,49 @@ async def test_a_redlock_outlives_a_minority_and_ends_without_a_majority(shell, 
                 assert await lease.wait_lost()
         async with lock.hold(20) as lease:
             lease.check()
+
+
+@pytest.mark.parametrize("fault", ["clients_cut", "paused"])
+@pytest.mark.parametrize("is_held", [False, True])
+async def test_an_outage_does_not_use_up_the_time_of_waiters(shell, trivet_server, fault, is_held):
+    async def work():
+        async with shell.Lock(client, "a", timeout_s=0.5):
+            await anyio.sleep(0.01)
+
+    async with connect(shell, trivet_server) as client:
+        if is_held:
+            await shell.Lock(client, "a", watchdog=False).acquire()
+        started_at, outage = time.monotonic(), partial(lasting, getattr(trivet_server, fault)(), 4)
+        _, *outcomes = await together(outage, *[partial(after, 0.1, work)] * 5)
+    assert all(isinstance(each, LockTimeout) if is_held else each is None for each in outcomes)
+    assert time.monotonic() - started_at < 5
+
+
+async def test_a_lock_on_a_very_distant_server_still_times_out(shell, trivet_server):
+    async with (
+        connect(shell, trivet_server, connect_timeout_s=9) as client,
+        shell.Lock(client, "a"),
+        trivet_server.clients_slow(350),
+    ):
+        started_at = time.monotonic()
+        with pytest.raises(LockTimeout):
+            await shell.Lock(client, "a").acquire(3)
+        assert time.monotonic() - started_at < 6
+
+
+async def test_a_released_lock_keeps_its_token_for_the_chosen_time(shell, trivet_server):
+    async with connect(shell, trivet_server) as client:
+        async with shell.Lock(client, "short", remember_s=5) as first, shell.Lock(client, "usual"):
+            pass
+        await anyio.sleep(4.5)
+        assert await client.dbsize() == 2
+        await anyio.sleep(1)
+        assert await client.keys("*") == [b"lock:{usual}:token"]
+        assert await client.ttl("lock:{usual}:token") > 86_000
+        async with shell.Lock(client, "short", remember_s=5) as second:
+            assert second.token > first.token
+        with pytest.raises(ValueError, match="remember_s"):
+            shell.Lock(client, "short", remember_s=0)
 
 
 def group_url(servers, sentinels):

@@ -6,7 +6,7 @@ from time import monotonic
 import anyio
 import pytest
 
-from tests.simulation.client.applications import connect, machine_of, together
+from tests.simulation.client.applications import after, connect, lasting, machine_of, together
 from trivet_client import ClientError, ClusterUnavailable, ConnectionLost, Retry
 from trivet_client.core.batch import Batch
 from trivet_client.slots import key_slot
@@ -20,22 +20,8 @@ FAULTS = {
 }
 
 
-async def after(delay_s, function, *arguments):
-    """Return the result or the error of a later call."""
-    await anyio.sleep(delay_s)
-    try:
-        return await function(*arguments)
-    except ClientError as error:
-        return error
-
-
 def increments(client, count, every_s):
     return [partial(after, every_s * (1 + number), client.incr, "a") for number in range(count)]
-
-
-async def lasting(fault, duration_s):
-    async with fault:
-        await anyio.sleep(duration_s)
 
 
 @pytest.mark.parametrize("fault", FAULTS)

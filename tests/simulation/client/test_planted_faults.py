@@ -13,6 +13,7 @@ from trivet_client.client import BaseClient
 from trivet_client.core import order
 from trivet_client.core.batch import Batch
 from trivet_client.core.calls import Call
+from trivet_client.core.group_commit import CommitLink, ConfirmedExchange
 from trivet_client.core.link import Link
 from trivet_client.core.near_cache import ReplyCache
 from trivet_client.core.nodes import Nodes
@@ -103,6 +104,21 @@ def test_a_redlock_that_all_servers_grant_is_found(monkeypatch):
 def test_a_failover_undoes_steps_without_confirmation():
     application = under_chaos("a_fenced_command_runs_once", replicas=0, is_exact=False, kinds=["kill"], rate=0.5)
     assert_found("has not run once", application, LocalSentinels)
+
+
+def test_a_wait_that_confirms_later_writes_is_found(monkeypatch):
+    def confirm_the_queued_too(link, written, wait, confirm=CommitLink._confirm):
+        for exchange in link.queued:
+            if isinstance(exchange, ConfirmedExchange) and wait.replies:
+                exchange.confirmation.reply = wait.replies[0]
+        confirm(link, written, wait)
+
+    def holds_only_unconfirmed(link, exchange, holds=CommitLink.holds):
+        return not exchange.confirmation.reply and holds(link, exchange)
+
+    monkeypatch.setattr(CommitLink, "_confirm", confirm_the_queued_too)
+    monkeypatch.setattr(CommitLink, "holds", holds_only_unconfirmed)
+    assert_found("a confirmed job is lost", partial(guarantees.a_crowds_confirmed_jobs_last, SHELL), LocalSentinels)
 
 
 def do_nothing(*arguments):

@@ -22,9 +22,11 @@ from rich.console import Console
 from rich.table import Table
 
 from trivet_client import Address, ClusterClient, sync
+from trivet_client.recipes import WorkQueue
 from trivet_client.sync.recipes import FixedWindow, Lock, SlidingWindow, TokenBucket
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.outages import bench_outages, glide_client
+from trivet_deploy.servers.launcher.certificates import client_context
 from trivet_deploy.testing.cluster import LocalCluster
 
 _VALUE: Final = b"v" * 32
@@ -34,6 +36,7 @@ _LOCK, _CONFIRMED_LOCK, _FIXED, _SLIDING, _BUCKET = RECIPES
 _LIBRARIES: Final = ("trivet", "redis-py", "limits")
 _CALLS_PER_TURN: Final = 20
 _LIMIT: Final = 1_000_000
+_CROWD: Final = 1000
 
 # The recipe, the library, and one operation.
 Case = tuple[str, str, Callable[[], object]]
@@ -143,6 +146,10 @@ def bench_clients(rounds: int, only: str, quick: bool, console: Console, peers: 
     if recipes:
         figures["recipe_us"] = measure_recipes(recipes, rounds * (100 if quick else 400))
         console.print(recipes_table(figures["recipe_us"]))
+    if only in "crowd":
+        figures["crowd_ms"] = crowd_ms = measure_crowd(rounds * (1 if quick else 5))
+        times = ", ".join(f"{ms:.0f} ms with {name}" for name, ms in crowd_ms.items())
+        console.print(f"{_CROWD:,} concurrent enqueue calls with TLS take {times}.")
     figures |= bench_outages(peers, only, quick, console)
     if not figures:
         raise BenchError(f"no case has {only!r} in its name")
@@ -207,6 +214,25 @@ def measure_recipes(recipes: list[str], calls: int) -> dict[str, dict[str, float
             for recipe, library, operation in reversed(cases) if turn % 2 else cases:
                 samples[recipe].setdefault(library, []).extend(_time_us(operation) for _ in range(_CALLS_PER_TURN))
     return {recipe: {library: statistics.median(row[library]) for library in row} for recipe, row in samples.items()}
+
+
+def measure_crowd(rounds: int) -> dict[str, float]:
+    """Return the median milliseconds of concurrent `enqueue` calls. Each round has a new client, and its handshakes."""
+
+    async def time_ms(replicas: int) -> float:
+        async with ClusterClient.from_url(cluster.url, tls=client_context(cluster.environment.folder())) as client:
+            queue = WorkQueue(client, "bench", replicas=replicas and None)
+            started_s = time.perf_counter()
+            receipts = await asyncio.gather(*(queue.enqueue(_VALUE) for _ in range(_CROWD)))
+            # A new replica confirms nothing until it has reported its first write.
+            is_valid = all(receipt.replicas == replicas for receipt in receipts)
+            return (time.perf_counter() - started_s) * 1000 if is_valid else await time_ms(replicas)
+
+    cluster = LocalCluster(down_after_ms=30_000)
+    cluster.uses_tls = True
+    with cluster:
+        without, confirmed = zip(*([asyncio.run(time_ms(each)) for each in (0, 1)] for _ in range(rounds)), strict=True)
+    return {"replicas=0": statistics.median(without), "a confirming replica": statistics.median(confirmed)}
 
 
 def recipes_table(medians: dict[str, dict[str, float]]) -> Table:

@@ -1,0 +1,111 @@
+"""The client's cost grows with the shards, not with the callers: each kind of call, in each situation."""
+
+import logging
+import time
+from contextlib import asynccontextmanager
+
+import anyio
+import pytest
+
+from tests.simulation.client.applications import connect, stall, together
+from tests.support.client_checks import eventually
+from tests.support.crowds import KINDS, count_costs
+from tests.support.shells import Shell
+
+OUTAGE_S = 15
+# The probe, and the searches for a new primary, cost this much in each second of an outage.
+ATTEMPTS_PER_S = 20
+UPKEEP_REQUESTS_PER_S = 40
+# The simulation's time grows with the square of its threads. tests/client/test_crowds.py has a thousand real ones.
+THREADS = 100
+
+
+# The situations. Each is a block in which the callers run, and gives a function that runs beside them.
+
+
+@asynccontextmanager
+async def healthy(cluster, client):
+    yield anyio.lowlevel.checkpoint
+
+
+@asynccontextmanager
+async def outage(cluster, client):
+    async def cut():
+        async with cluster.clients_cut([cluster.primary_of("a")]):
+            await anyio.sleep(OUTAGE_S)
+
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(cut)
+        await anyio.sleep(0.1)
+        yield anyio.lowlevel.checkpoint
+
+
+@asynccontextmanager
+async def blocked_loop(cluster, client):
+    async def block():
+        for _ in range(3):
+            stall(client, 1.2)
+            await anyio.lowlevel.checkpoint()
+
+    yield block
+
+
+@asynccontextmanager
+async def distant(cluster, client):
+    async with cluster.clients_slow(200):
+        yield anyio.lowlevel.checkpoint
+
+
+SITUATIONS = healthy, outage, blocked_loop, distant
+FORMS = "asyncio", "sync", "trio"
+
+
+def cases():
+    """The gate has each kind once with either number of callers, and the release tier has it in each situation."""
+    for row, name in enumerate(KINDS):
+        for column, situation in enumerate(SITUATIONS):
+            for form in FORMS:
+                tier = "long" if column == row % len(SITUATIONS) else "release"
+                marker = getattr(pytest.mark, tier if form == FORMS[(row + column) % len(FORMS)] else "nightly")
+                yield pytest.param(name, situation, form, marks=marker)
+
+
+@pytest.fixture
+def shell(request):
+    return Shell(request.param)
+
+
+@pytest.mark.trivet_seeds(1)
+@pytest.mark.trivet_cluster(down_after_ms=60_000)
+@pytest.mark.parametrize("callers", [1, 1000])
+@pytest.mark.parametrize(("name", "situation", "shell"), list(cases()), indirect=["shell"])
+async def test_the_cost_is_bounded(shell, trivet_cluster, monkeypatch, caplog, *, name, situation, callers):
+    async def knows_all_replicas():
+        await anyio.sleep(0.1)
+        return all(shard.replicas for shard in (await client.refresh_topology()).shards)
+
+    kind, costs = KINDS[name], count_costs(monkeypatch)
+    callers = min(callers, THREADS) if shell.name == "sync" else callers
+    async with connect(shell, trivet_cluster, **kind.options) as client:
+        # A replica counts only after it has reported a write.
+        await client.flushall()
+        await anyio.sleep(1.1)
+        await eventually(knows_all_replicas)
+        caplog.clear()
+        before, started_at = costs(), time.monotonic()
+        async with situation(trivet_cluster, client) as disturb:
+            *results, _ = await together(*kind.calls(shell, client, callers), disturb)
+        duration_s = time.monotonic() - started_at
+        await anyio.sleep(1.5)
+        await client.mget("a", "b", "c")
+        spent = costs() - before
+    lines = [each.getMessage() for each in caplog.records if each.levelno >= logging.WARNING]
+
+    assert all(results) or (kind.has_fallback and situation is outage)
+    connections = kind.connections(callers)
+    assert spent["connections"] <= connections
+    assert spent["attempts"] <= connections + (situation is outage) * OUTAGE_S * ATTEMPTS_PER_S
+    assert spent["requests"] <= callers * kind.requests + 3 * connections + (1 + duration_s) * UPKEEP_REQUESTS_PER_S
+    # The broken connection, the shard's failure, its return, and a limit's fallback.
+    assert len(lines) <= (3 + kind.has_fallback if situation is outage else 0), lines
+    assert not any("{a}" in line for line in lines)

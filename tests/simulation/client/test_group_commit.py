@@ -1,0 +1,88 @@
+"""Callers share a WAIT, and each still learns the truth about its own write."""
+
+from functools import partial
+from time import monotonic
+
+import anyio
+import pytest
+
+from tests.simulation.client.applications import after, connect, stall, together
+from tests.simulation.client.guarantees import a_crowds_confirmed_jobs_last
+from tests.support.amount import scaled
+from trivet_client import ClientError, ClusterUnavailable, ServerError
+from trivet_client.recipes import NotReplicated
+
+# Each seed runs another form of the client.
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
+
+
+@pytest.mark.trivet_seeds(scaled(3))
+async def test_confirmed_jobs_outlast_a_crash(shell, trivet_sentinels):
+    await a_crowds_confirmed_jobs_last(shell, trivet_sentinels)
+
+
+async def test_a_wait_for_too_many_replicas_delays_no_other_call(shell, trivet_sentinels):
+    async def others():
+        started_at = monotonic()
+        receipt = await shell.WorkQueue(client, "a", replicas=1).enqueue("job")
+        return receipt.replicas, await client.incr("n"), monotonic() - started_at < 0.1
+
+    async with connect(shell, trivet_sentinels, retry_timeout_s=3) as client:
+        greedy = partial(after, 0, shell.WorkQueue(client, "b", replicas=2).enqueue, "job")
+        outcome, *errors = await together(partial(after, 2, others), *[greedy] * 20)
+        assert await client.xlen("queue:{b}") == 20
+    assert (outcome, set(map(type, errors))) == ((1, 1, True), {NotReplicated})
+
+
+async def test_a_step_that_gives_up_behind_a_wait_never_runs(shell, trivet_server):
+    async with connect(shell, trivet_server, retry_timeout_s=3) as client:
+        first = shell.WorkQueue(client, "a", replicas=1)
+        second = shell.WorkQueue(client.with_options(retry_timeout_s=0.1), "b", replicas=1)
+        errors = await together(partial(after, 0, first.enqueue, "job"), partial(after, 2, second.enqueue, "job"))
+        assert list(map(type, errors)) == [NotReplicated, ClusterUnavailable]
+        assert not await client.exists("queue:{b}")
+
+
+async def test_waiters_at_the_limit_of_connections_delay_no_renewal(shell, trivet_sentinels):
+    async with (
+        connect(shell, trivet_sentinels, max_connections_per_node=3) as client,
+        shell.Lock(client, "a", ttl_s=1, replicas=1) as lease,
+    ):
+        await together(*[partial(client.blpop, "list", 3)] * 5)
+        lease.check()
+
+
+@pytest.mark.trivet_seeds(1)
+async def test_a_group_takes_megabytes_and_an_oversized_job_harms_no_other(shell, trivet_sentinels):
+    async with connect(shell, trivet_sentinels) as client:
+        await client.config_set("proto-max-bulk-len", "1mb")
+        queue = shell.WorkQueue(client, "a", replicas=1)
+        await queue.enqueue("first")
+        async with trivet_sentinels.clients_slow(200):
+            started_at, sizes = monotonic(), [1_100_000, *[500_000] * 20]
+            error, *receipts = await together(*(partial(after, 0, queue.enqueue, b"x" * size) for size in sizes))
+            assert monotonic() - started_at < 2.5
+    assert isinstance(error, ClientError) and {each.replicas for each in receipts} == {1}
+
+
+@pytest.mark.parametrize("stall_at_s", [0.25, 0.35, 0.5, 0.9])
+async def test_no_unconfirmed_step_runs_again_when_its_receipt_has_expired(shell, trivet_server, stall_at_s):
+    async def pause():
+        await anyio.sleep(stall_at_s)
+        stall(client, 20)
+
+    async with connect(shell, trivet_server, retry_timeout_s=2) as client:
+        counter = shell.ShardedCounter(client, "a", parts=1, replicas=1)
+        await after(0, counter.incr)
+        await together(pause, partial(after, 0, counter.incr), partial(after, 0.1, counter.incr))
+        assert await counter.get() == 3
+
+
+async def test_a_refused_wait_is_explained(shell, trivet_sentinels):
+    async with connect(shell, trivet_sentinels) as client:
+        await client.execute("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "-wait")
+    async with connect(shell, trivet_sentinels, username="app", password="secret") as client:
+        with anyio.fail_after(1), pytest.raises(ServerError, match=r"^NOPERM .* has stored the write.*replicas=0"):
+            await shell.WorkQueue(client, "a", replicas=1).enqueue("job")
+        await shell.WorkQueue(client, "a", replicas=0).enqueue("job")
+        assert await client.xlen("queue:{a}") == 2

@@ -1,0 +1,96 @@
+"""The application's own delay does not count against a healthy server, and does not hide a failed one."""
+
+from contextlib import asynccontextmanager
+from functools import partial
+from time import monotonic
+
+import anyio
+import pytest
+
+from tests.simulation.client.applications import after, connect, lasting, machine_of, stall, together
+from trivet_client import ClusterUnavailable, ConnectionLost
+
+# Each seed runs another form of the client.
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
+
+
+@asynccontextmanager
+async def busy(client, step_s):
+    async def work():
+        while True:
+            stall(client, step_s)
+            await anyio.sleep(0.001 if hasattr(client, "blocking") else 0)
+
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(work)
+        yield
+        tasks.cancel_scope.cancel()
+
+
+async def stall_later(client, delay_s, stall_s):
+    await anyio.sleep(delay_s)
+    stall(client, stall_s)
+
+
+@pytest.mark.shells("asyncio")
+@pytest.mark.trivet_seeds(1)
+async def test_a_long_queue_drains_beside_a_busy_task(shell, trivet_server):
+    async with connect(shell, trivet_server) as client, busy(client, 0.1):
+        started_at = monotonic()
+        calls = [partial(after, 0.1, client.incr, "a"), *[partial(after, 1.2, client.incr, "a")] * 15_000]
+        _, *counts = await together(partial(lasting, trivet_server.paused(), 1.5), *calls)
+        assert set(counts) == set(range(1, 15_002))
+        assert monotonic() - started_at < 7
+
+
+async def test_a_queue_that_long_stalls_keep_from_draining_fails_no_call(shell, trivet_server, monkeypatch):
+    async def stall_in_the_backlog():
+        await lasting(trivet_server.clients_cut(), 0.3)
+        with anyio.fail_after(1):
+            while not machine_of(client).shards._backlog:  # noqa: ASYNC110 (nothing signals it)
+                await anyio.sleep(0.001)
+        stall(client, 11)
+
+    monkeypatch.setattr("trivet_client.core.shards._SMALLEST_PORTION", 2)
+    async with connect(shell, trivet_server) as client:
+        _, *counts = await together(stall_in_the_backlog, *[partial(after, 0.1, client.incr, "a")] * 20)
+    assert set(counts) == set(range(1, 21))
+
+
+@pytest.mark.parametrize("delay_s", [0, 0.005, 0.03])
+async def test_a_limit_holds_beside_a_handler_that_blocks(shell, trivet_server, delay_s):
+    async with connect(shell, trivet_server) as client, trivet_server.clients_slow(10):
+        limit = shell.FixedWindow(client, "a", limit=3, period_s=600, on_failure="allow")
+        *hits, _ = await together(*[limit.hit] * 20, partial(stall_later, client, delay_s, 1.2))
+    assert (sum(hit.allowed for hit in hits), {hit.error for hit in hits}) == (3, {None})
+
+
+async def test_new_connections_and_subscriptions_outlast_a_stall(shell, trivet_server):
+    async def subscribe():
+        async with client.subscribe("news"):
+            return await client.publish("news", 1)
+
+    async with connect(shell, trivet_server, retry_timeout_s=1) as client, trivet_server.clients_slow(10):
+        pop = partial(client.blpop, "list", 0.1)
+        assert await together(subscribe, pop, partial(stall_later, client, 0.001, 3)) == [1, None, None]
+
+
+@pytest.mark.parametrize("fault", ["clients_cut", "paused"])
+async def test_a_busy_loop_does_not_hide_a_failed_server(shell, trivet_server, fault):
+    async with (
+        connect(shell, trivet_server, retry_timeout_s=3) as client,
+        getattr(trivet_server, fault)(),
+        busy(client, 0.1),
+    ):
+        started_at = monotonic()
+        assert isinstance(await after(0, client.get, "a"), ClusterUnavailable)
+        assert monotonic() - started_at < 4.5
+
+
+async def test_a_lost_step_is_not_repeated_when_its_receipt_may_have_expired(shell, trivet_server):
+    async with connect(shell, trivet_server, retry_timeout_s=1) as client:
+        counter = shell.ShardedCounter(client, "a", parts=1)
+        await counter.incr()
+        async with trivet_server.reply_lost("EVALSHA"), trivet_server.clients_slow(10):
+            error, _ = await together(partial(after, 0, counter.incr), partial(stall_later, client, 0.005, 13))
+        assert (type(error), await counter.get()) == (ConnectionLost, 2)
