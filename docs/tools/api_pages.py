@@ -58,6 +58,7 @@ _RETURNED: Final = {
         "Shard",
     ),
     *("Topology", "CacheStatistics", "CallEnded", "Retry", "TopologyChanged", "ConnectionFailed", "Gap"),
+    *("Health", "ShardHealth", "ShardFailed", "ShardRecovered"),
     *("Lease", "FencedLease", "RateLimit", "Decision", "Job", "Receipt", "DeadLetter"),
     *("QueueCounts", "Session", "Standing", "Node", "EmbeddedStore", "Chaos", "Worker", "SlotMove"),
 }
@@ -66,7 +67,7 @@ _FOR_TRIVET: Final = {
     *("Promise.set_outcome", "Promise.settle", "Options.remap", "Spans.__call__", "Script.make_call"),
     *("Topology.moved", "Topology.with_moves", "Topology.remapped"),
     *("SlotMove.begin", "SlotMove.finish", "SlotMove.move", "SlotMove.wait_for_agreement"),
-    "Worker.raise_unseen_error",
+    *("Worker.raise_unseen_error", "Metrics.__call__", "Health.__bool__"),
     *("ServerGroup.replace_by", "ServerGroup.new_logs", "ServerGroup.set_delays", "ServerGroup.servers"),
 }
 # The method of all fields and steps, and their module. The methods of the client call it.
@@ -107,7 +108,7 @@ def api_pages() -> dict[Path, str]:
     client, kit, _ = (loader.load(name) for name in ("trivet_client", "trivet_deploy", "trivet_wire"))
     commands = [*client["commands.Commands"].mro(), *(client[name] for name in _ONLY_IN_CLIENTS)]
     recipes, search = client["recipes"], client["search"]
-    of_client = _reference([*_exported(client), client["telemetry.Spans"]], commands)
+    of_client = _reference([*_exported(client), client["telemetry.Spans"], client["telemetry.Metrics"]], commands)
     pages = {
         "client": [_CLIENT, _contents(client), *of_client, *_types(client, _ALIASES)],
         "commands": [_COMMANDS, *_command_tables(client, commands), *_types(client["commands"], _COMMAND_ALIASES)],

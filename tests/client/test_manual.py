@@ -25,6 +25,15 @@ def test_the_recipes(own_cluster):
     run(examples("docs/recipes.md", "python"), own_cluster.ports[0])
 
 
+def test_the_recipes_need_only_the_permissions_of_the_guide(own_cluster):
+    connect, *blocks, permissions = examples("docs/recipes.md", "python")
+    # The examples have two keys of their own.
+    permissions = permissions.replace("~fence:*", "~fence:* ~stock:tea ~sent")
+    login = connect.replace("//", "//recipes:secret@")
+    denied = 'assert client.health(30)\nassert not any(admin.execute_on_nodes("ACL", "LOG").values())'
+    run([connect, permissions, "admin = client", login, *blocks, denied], own_cluster.ports[0])
+
+
 def test_json_and_search():
     with LocalCluster(replicas=0, down_after_ms=10_000) as cluster:
         blocks = examples("docs/search.md", "python", "Store documents", "Search them", "Combine words and vectors")
