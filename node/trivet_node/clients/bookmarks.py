@@ -21,6 +21,8 @@ class BookmarkedClients:
         self.incomplete_until: int = -1
         # When this node has stopped being a primary with synchronous replication, or 0.
         self.stepped_down_at_ms: int = 0
+        # When a connection with bookmarks has last ended. Its client may return, and then needs the backlog.
+        self.lost_at_ms: int = 0
 
     def oldest(self) -> Client:
         return self.clients[next(iter(self.clients))]

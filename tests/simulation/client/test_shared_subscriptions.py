@@ -82,7 +82,6 @@ async def test_subscriptions_wait_behind_the_probe_of_a_dead_shard(shell, trivet
         assert caplog.text.count("may have missed") == 2
 
 
-@pytest.mark.trivet_server(settings={"repl-backlog-ttl": 0})
 async def test_one_subscription_asks_a_refusing_node_for_all(shell, trivet_server, counts):
     async with (
         connect(shell, trivet_server) as client,

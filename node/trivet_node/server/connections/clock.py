@@ -29,6 +29,7 @@ def follow_jump(server: Server, jump_ms: int) -> None:
         importing.migration.acknowledged_ms += jump_ms
     replication = server.replication
     replication.no_replicas_since_ms += jump_ms
+    server.bookmarks.lost_at_ms += jump_ms
     for replica in replication.replicas.connected:
         replica.acknowledged_ms += jump_ms
     link = replication.primary_link

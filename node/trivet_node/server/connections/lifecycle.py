@@ -35,6 +35,8 @@ def remove_client(server: Server, client: Client) -> None:
     server.blocking.forget(client)
     stop_tracking(server, client)
     leave_session(server, client)
+    if client.wants_bookmarks:
+        server.bookmarks.lost_at_ms = int(server.keyspace.now_ms)
     server.bookmarks.forget(client)
     server.monitoring.remove_monitor(client)
     server.clients.pop(client.id, None)

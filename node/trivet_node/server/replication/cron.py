@@ -120,7 +120,7 @@ def _free_unused_backlog(server: Server, now_ms: int) -> None:
         return
     if replication.backlog is None or ttl_s == 0 or abs(now_ms - replication.no_replicas_since_ms) <= ttl_s * MS_PER_S:
         return
-    if server.bookmarks.clients:
+    if server.bookmarks.clients or abs(now_ms - server.bookmarks.lost_at_ms) <= ttl_s * MS_PER_S:
         return
     # Writes are no longer counted, so no replica may continue this history.
     replication.history.start_new(new_replication_id(server.random))

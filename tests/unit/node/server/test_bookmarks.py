@@ -149,6 +149,17 @@ def test_the_bookmark_of_an_idle_client_stays_in_the_backlog(request_):
     assert check(shard.fail_over(), request_, latest(frames)) in ([], [b"PONG"])
 
 
+@pytest.mark.parametrize(("break_s", "continues"), [(4, True), (7, False)])
+def test_a_node_without_replicas_keeps_its_backlog_for_its_ttl_after_a_break(break_s, continues):
+    node = ReplicationNode("a", repl_backlog_ttl=5)
+    connection, bookmark = marked(node, "SUBSCRIBE news")
+    node.disconnect(connection)
+    for _ in range(break_s):
+        node.tick(1000)
+    node.run("PUBLISH news 1")
+    assert (missed(node, "SUBSCRIBE news", bookmark) == [[b"message", b"news", b"1"]]) == continues
+
+
 def test_an_invented_bookmark_misleads_no_other_client():
     shard = Shard()
     shard.primary.run("SET other 1")
