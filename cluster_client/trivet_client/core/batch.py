@@ -93,6 +93,8 @@ class Batch(Job):
     def tick(self, now: float) -> float:
         if self._is_waiting:
             self._count_wait(now)
+        elif len(self._parts) == 1:
+            self._credit_congestion()
         if now >= self._deadline + self._block_s:
             if now < (later := self._deadline + self._block_s + self._stalled_s(now)):
                 return later
@@ -465,6 +467,16 @@ class Batch(Job):
         # Reads after a refused call succeed again in each round, which is no progress.
         if calls[-1].decision is _RETURN and (self.rounds == 1 or not self._needs_decisions):
             self._deadline = max(self._deadline, link.heard_at + self._options.retry_timeout_s)
+
+    def _credit_congestion(self) -> None:
+        """A server that answers a burst is not silent towards the calls that the client has not sent yet.
+
+        The credit is limited, because a lasting overload would otherwise let the queue grow without an error.
+        """
+        ((exchange, (link, calls)),) = self._parts.items()
+        if link.is_congested and not exchange.is_sent and not any(call.may_have_written for call in calls):
+            counted_from = min(link.heard_at, self.started_at + self._options.response_timeout_s)
+            self._deadline = max(self._deadline, counted_from + self._options.retry_timeout_s)
 
     def _block_ended(self, exchange: Exchange, link: Link, calls: Sequence[Call]) -> None:
         # WAIT is repeated only if the commands before it have no replies. Then it has not rightly blocked.

@@ -173,6 +173,8 @@ class Link:
         self.heard_at = self.sent_at = 0.0
         # The socket has not yet taken all requests that count as sent.
         self.is_writing = False
+        # The latest output has filled the WINDOW.
+        self.is_congested = False
         self.on_ready: Callable[[Link], None] = lambda _: None
         self.on_close: list[Callable[[Link], None]] = []
         # Sees each reply after the handshake, and returns whether it takes it. Without one, pushes are dropped.
@@ -338,6 +340,7 @@ class Link:
                 sent.append(exchange)
             elif exchange.on_end is not None:
                 exchange.on_end(exchange)
+        self.is_congested = self._unanswered >= WINDOW
         if session is not None and session.id and parts:
             parts.insert(0, session.number([sent[index] for index in range(-len(parts), 0)], self._unanswered))
         return b"".join(parts)

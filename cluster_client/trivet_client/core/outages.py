@@ -30,8 +30,10 @@ class _Outage:
     primary: Address
     slot: int
     began_at: float
-    # The last time at which the shard was not well.
+    # The last time at which the shard was not well, and the last at which the client has met its fault.
     seen_at: float
+    faulted_at: float
+    watched_s: float = 0.0
     is_reported: bool = False
 
 
@@ -45,11 +47,11 @@ class Outages:
     def note_fault(self, slot: int, cause: str, now: float) -> None:
         outage = self._current_at(self._primary_at(slot))
         if outage is None:
-            self._current.append(outage := _Outage(self._primary_at(slot), slot, now, now))
-        outage.seen_at = now
-        # Between the calls of a blocking client, the shard may long have been well.
-        watched_s = now - outage.began_at - self._host.stalls.between_s(outage.began_at, now)
-        if watched_s >= _LASTING_S and not outage.is_reported:
+            self._current.append(outage := _Outage(self._primary_at(slot), slot, now, now, now))
+        # Between two calls of a blocking client, the shard may long have been well. So one pause is never enough.
+        outage.watched_s += min(now - outage.faulted_at, _LASTING_S / 2)
+        outage.seen_at = outage.faulted_at = now
+        if outage.watched_s >= _LASTING_S and not outage.is_reported:
             outage.is_reported = True
             self._host.report(ShardFailed(_known(outage.primary), cause))
 

@@ -16,7 +16,6 @@ from trivet_client.recipes.shared.lock import CLAIM, RELEASE, RENEW
 from trivet_client.runtime import sleep
 from trivet_client.tasks import Task, shielded
 
-_STEPS: Final = {CLAIM: "acquire", RENEW: "renew", RELEASE: "release"}
 # Random pauses separate callers that have split the votes.
 _PAUSE_S: Final = (0.02, 0.2)
 
@@ -58,7 +57,7 @@ class Redlock(BaseLock[Lease]):
     async def _attempt(self, owner: bytes) -> Lease | float:
         sent_at = monotonic()
         # The release after a cancellation must not overtake these requests.
-        votes = await shielded(self._ask_all, CLAIM, owner)
+        votes = await shielded(self._ask_all, "acquire", CLAIM, owner)
         if votes.count(1) >= self._majority and self._is_fresh(sent_at):
             return Lease(self, owner, sent_at)
         # A server that has not replied may have granted the lock.
@@ -70,7 +69,7 @@ class Redlock(BaseLock[Lease]):
 
     async def _renew(self, lease: Lease) -> float | None:
         sent_at = monotonic()
-        votes = await self._ask_all(RENEW, lease._owner)
+        votes = await self._ask_all("renew", RENEW, lease._owner)
         if votes.count(1) >= self._majority:
             return sent_at
         if votes.count(0) > self._dispensable:
@@ -79,15 +78,15 @@ class Redlock(BaseLock[Lease]):
 
     async def _release(self, owner: bytes) -> bool:
         # A repeated release finds no lock, so the replies do not show a loss.
-        await self._ask_all(RELEASE, owner)
+        await self._ask_all("release", RELEASE, owner)
         return True
 
-    async def _ask_all(self, script: str, owner: bytes) -> list[int]:
+    async def _ask_all(self, step: str, script: str, owner: bytes) -> list[int]:
         """Return the replies that arrive in time. Raise a lasting error if such errors rule a majority out."""
         # With its own value for each client, a server that two clients lead to has only one vote.
         tasks = [
             Task(
-                step_view(client, self, _STEPS[script]).eval,
+                step_view(client, self, step).eval,
                 script,
                 1,
                 self._key,

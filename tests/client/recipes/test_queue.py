@@ -4,6 +4,7 @@ import time
 from datetime import datetime, timedelta
 
 import anyio
+import anyio.lowlevel
 import pytest
 
 from tests.support.client_checks import PATIENCE_S, blocked_clients, eventually
@@ -110,8 +111,11 @@ def test_a_blocking_worker_refuses_an_async_handler(server):
     with sync.Client(*server.address) as client:
         queue = WorkQueue(client, "a")
         queue.enqueue("x")
-        with pytest.raises(TypeError, match="coroutine"):
+        with pytest.raises(TypeError, match="not async"):
             queue.work(anyio.sleep)
+        assert queue.counts().taken == 0
+        with pytest.raises(TypeError, match="coroutine"):
+            queue.work(lambda _: anyio.lowlevel.checkpoint())
         assert queue.counts().taken == 1
 
 

@@ -7,6 +7,7 @@ from time import monotonic
 import anyio
 import pytest
 
+import trivet_client
 from tests.simulation.client.applications import after, connect, lasting, machine_of, stall, together
 from trivet_client import ClusterUnavailable, ConnectionLost
 
@@ -85,6 +86,26 @@ async def test_a_busy_loop_does_not_hide_a_failed_server(shell, trivet_server, f
         started_at = monotonic()
         assert isinstance(await after(0, client.get, "a"), ClusterUnavailable)
         assert monotonic() - started_at < 4.5
+
+
+async def test_a_busy_loop_does_not_hide_the_event_of_an_outage(shell, trivet_server):
+    events = []
+    async with (
+        connect(shell, trivet_server, retry_timeout_s=3, on_event=events.append) as client,
+        trivet_server.clients_cut(),
+        busy(client, 0.3),
+    ):
+        await after(0, client.get, "a")
+    assert trivet_client.ShardFailed in map(type, events)
+
+
+@pytest.mark.parametrize(("delay_ms", "is_overloaded"), [(50, False), (200, True)])
+async def test_a_burst_opens_no_limit_unless_it_lasts(shell, trivet_server, monkeypatch, delay_ms, is_overloaded):
+    monkeypatch.setattr("trivet_client.core.link.WINDOW", 1)
+    async with connect(shell, trivet_server) as client, trivet_server.clients_slow(delay_ms):
+        limit = shell.FixedWindow(client, "a", limit=1, period_s=600, on_failure="allow", timeout_s=2)
+        await limit.hit()
+        assert any(hit.allowed for hit in await together(*[limit.hit] * 30)) == is_overloaded
 
 
 async def test_a_lost_step_is_not_repeated_when_its_receipt_may_have_expired(shell, trivet_server):

@@ -86,13 +86,16 @@ def test_no_node_is_asked_while_all_are_down() -> None:
     assert router(EMPTY).target(make_call(["GET", LOW_KEY])) is None
 
 
-def test_reads_go_to_replicas_only_if_wished_and_only_at_first() -> None:
+def test_reads_go_to_replicas_only_if_wished_and_until_one_redirects() -> None:
     wishing = router(topology(), read_from_replicas=True)
     call = make_call(["GET", LOW_KEY])
     assert wishing.replicas_for(call) == (REPLICA,)
     assert (
         wishing.handle_error(call, ErrorReply("MASTERDOWN Link with MASTER is down"), REPLICA) is Decision.RETRY_LATER
     )
+    assert wishing.replicas_for(call) == (REPLICA,)
+    wishing.handle_error(call, ErrorReply(f"MOVED {call.slot} {A}"), REPLICA)
+    wishing.use_topology(topology())
     assert wishing.replicas_for(call) == ()
     assert wishing.replicas_for(make_call(["SET", LOW_KEY, "v"])) == ()
     assert wishing.replicas_for(make_call(["GET", HIGH_KEY])) == ()

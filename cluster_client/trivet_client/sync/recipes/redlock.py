@@ -17,7 +17,6 @@ from trivet_client.sync.recipes.lease import BaseLock, Lease
 from trivet_client.sync.runtime import sleep
 from trivet_client.sync.tasks import Task, shielded
 
-_STEPS: Final = {CLAIM: "acquire", RENEW: "renew", RELEASE: "release"}
 # Random pauses separate callers that have split the votes.
 _PAUSE_S: Final = (0.02, 0.2)
 
@@ -59,7 +58,7 @@ class Redlock(BaseLock[Lease]):
     def _attempt(self, owner: bytes) -> Lease | float:
         sent_at = monotonic()
         # The release after a cancellation must not overtake these requests.
-        votes = shielded(self._ask_all, CLAIM, owner)
+        votes = shielded(self._ask_all, "acquire", CLAIM, owner)
         if votes.count(1) >= self._majority and self._is_fresh(sent_at):
             return Lease(self, owner, sent_at)
         # A server that has not replied may have granted the lock.
@@ -71,7 +70,7 @@ class Redlock(BaseLock[Lease]):
 
     def _renew(self, lease: Lease) -> float | None:
         sent_at = monotonic()
-        votes = self._ask_all(RENEW, lease._owner)
+        votes = self._ask_all("renew", RENEW, lease._owner)
         if votes.count(1) >= self._majority:
             return sent_at
         if votes.count(0) > self._dispensable:
@@ -80,15 +79,15 @@ class Redlock(BaseLock[Lease]):
 
     def _release(self, owner: bytes) -> bool:
         # A repeated release finds no lock, so the replies do not show a loss.
-        self._ask_all(RELEASE, owner)
+        self._ask_all("release", RELEASE, owner)
         return True
 
-    def _ask_all(self, script: str, owner: bytes) -> list[int]:
+    def _ask_all(self, step: str, script: str, owner: bytes) -> list[int]:
         """Return the replies that arrive in time. Raise a lasting error if such errors rule a majority out."""
         # With its own value for each client, a server that two clients lead to has only one vote.
         tasks = [
             Task(
-                step_view(client, self, _STEPS[script]).eval,
+                step_view(client, self, step).eval,
                 script,
                 1,
                 self._key,
