@@ -6,7 +6,7 @@ from functools import partial
 import anyio
 import pytest
 
-from tests.simulation.client.applications import connect, kill_primary, together
+from tests.simulation.client.applications import after, connect, kill_primary, together
 from tests.support.manual import examples
 
 pytestmark = pytest.mark.long
@@ -25,8 +25,10 @@ async def first_item(client, name, *arguments):
     (source,) = examples("docs/client.md", "python", "Loops that outlast a failover")
     names = {"client": getattr(client, "blocking", client), "anyio": anyio}
     if names["client"] is client:
-        source = re.sub(r"(?m)^( *)(def|with) ", r"\1async \2 ", source).replace("time.sleep", "await anyio.sleep")
-        source = re.sub(r"(client\.x|messages\.get_)", r"await \1", source)
+        source = re.sub(r"(?m)^( *)(def|with|for message) ", r"\1async \2 ", source).replace(
+            "time.sleep", "await anyio.sleep"
+        )
+        source = re.sub(r"(client\.x)", r"await \1", source)
     exec(source, names)
     loop = partial(names[name], *arguments)
     with pytest.raises(Handled) as raised:
@@ -51,7 +53,8 @@ async def test_the_loops_outlast_a_slow_failover(shell, trivet_cluster):
         await client.xgroup_create("a", "mail", mkstream=True)
         consume = partial(first_item, client, "consume", "a", "mail", "worker", stop)
         listen = partial(first_item, client, "listen", "a", stop, gaps.append)
-        fields, message, _ = await together(consume, listen, interfere)
+        fields, message, late, _ = await together(consume, listen, partial(after, 2, listen), interfere)
+        assert late.data == b"hello"
         assert (fields, message.data, len(gaps)) == ({b"order": b"1"}, b"hello", 1)
         # The entry was not acknowledged, like one whose reply is lost.
         assert await consume() == fields
