@@ -10,9 +10,12 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable
 from typing import Any, Final, Generic, Self, TypeVar
 
+from attrs import evolve
+
 from trivet_client.arguments import Argument, encode_argument
 from trivet_client.clock import monotonic
 from trivet_client.commands.base import Key, V, option
+from trivet_client.core.batch import Batch
 from trivet_client.core.calls import Call
 from trivet_client.core.discovery import REFRESH_PAUSE_S
 from trivet_client.core.link import Link
@@ -183,6 +186,8 @@ class _ClusterScan(_Scan[T]):
         # The node of the present pass, and its slots if it refuses CLUSTER NODES.
         self._node: Address | None = None
         self._assumed: Holdings | None = None
+        # The slot for which the pass has chosen its node.
+        self._slot: int | None = None
 
     async def _step(self) -> list[bytes]:
         deadline = monotonic() + self._dispatcher.options.retry_timeout_s
@@ -193,9 +198,18 @@ class _ClusterScan(_Scan[T]):
                 if monotonic() >= deadline:
                     raise
             await sleep(REFRESH_PAUSE_S)
+            await self._wait_for_shard(deadline - monotonic())
             topology = await self._dispatcher.refresh()
             if self._node not in topology.primaries or self._node in topology.failed:
                 self._node = None
+
+    async def _wait_for_shard(self, timeout_s: float) -> None:
+        """A step is bound to its node, and so waits in no queue. Without this, each scan would poll a dead node."""
+        if self._slot is not None and timeout_s > 0:
+            ping = self._call(None, "PING")
+            ping.slot = self._slot
+            options = evolve(self._dispatcher.options, retry_timeout_s=timeout_s)
+            await self._dispatcher.runtime.shell().run(Batch([ping], options))
 
     async def _try_step(self) -> list[bytes]:
         node = self._node or await self._start_pass()
@@ -220,6 +234,7 @@ class _ClusterScan(_Scan[T]):
     async def _start_pass(self) -> Address:
         topology = await self._dispatcher.topology()
         place = self._plan.start_pass(topology)
+        self._slot = None if isinstance(place, Address) else place
         if isinstance(place, Address):
             node = self._dispatcher.options.remap(place)
         else:

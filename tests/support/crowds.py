@@ -136,7 +136,7 @@ async def all_shards(shell, client, key):
     return await client.dbsize() == 0 and await client.mget("a", "b", "c") == [None] * SHARDS
 
 
-@kind(2 * SHARDS)
+@kind(2 * SHARDS + 1)
 async def scan(shell, client, key):
     return not [each async for each in client.scan_iter()]
 

@@ -535,7 +535,18 @@ class Batch(Job):
             else:
                 call.decision, call.outcome = _RETURN, reply
 
+    def _follows_source(self, call: Call, link: Link) -> bool:
+        """If a node lacks the script of a crowd, one caller sends its source, and the others repeat their EVALSHA."""
+        script, sent_at = link.loading
+        if script != call.script or sent_at <= self._round_started_at or call.last_cause == "NOSCRIPT":
+            link.loading = call.script, link.heard_at
+            return False
+        return True
+
     def _handle_error(self, call: Call, error: ErrorReply, link: Link) -> None:
+        if error.code == "NOSCRIPT" and call.script is not None and self._follows_source(call, link):
+            call.decision, call.last_cause, self._needs_decisions = Decision.RETRY_NOW, error.code, True
+            return
         call.decision = self.machine.router.handle_error(call, error, link.address, self._options.retry_timeout_s > 0)
         if call.decision is not _RETURN:
             self._needs_decisions = True

@@ -185,6 +185,8 @@ class Link:
         # None until a borrowed link asks for them.
         self.bookmarks: Bookmarks | None = None
         self.wants_busy_notices = False
+        # The script that the server has last lacked, and when a caller has begun to send its source.
+        self.loading: tuple[bytes | None, float] = None, 0.0
         # The link has closed after a notice that its requests keep the node busy, and before the next reply.
         self.has_kept_node_busy = False
         # At the latest such notice: the first unanswered exchange, and the number of its replies.

@@ -11,9 +11,12 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, Generic, Self, TypeVar
 
+from attrs import evolve
+
 from trivet_client.arguments import Argument, encode_argument
 from trivet_client.clock import monotonic
 from trivet_client.commands.base import Key, V, option
+from trivet_client.core.batch import Batch
 from trivet_client.core.calls import Call
 from trivet_client.core.discovery import REFRESH_PAUSE_S
 from trivet_client.core.link import Link
@@ -180,6 +183,8 @@ class _ClusterScan(_Scan[T]):
         # The node of the present pass, and its slots if it refuses CLUSTER NODES.
         self._node: Address | None = None
         self._assumed: Holdings | None = None
+        # The slot for which the pass has chosen its node.
+        self._slot: int | None = None
 
     def _step(self) -> list[bytes]:
         deadline = monotonic() + self._dispatcher.options.retry_timeout_s
@@ -190,9 +195,18 @@ class _ClusterScan(_Scan[T]):
                 if monotonic() >= deadline:
                     raise
             sleep(REFRESH_PAUSE_S)
+            self._wait_for_shard(deadline - monotonic())
             topology = self._dispatcher.refresh()
             if self._node not in topology.primaries or self._node in topology.failed:
                 self._node = None
+
+    def _wait_for_shard(self, timeout_s: float) -> None:
+        """A step is bound to its node, and so waits in no queue. Without this, each scan would poll a dead node."""
+        if self._slot is not None and timeout_s > 0:
+            ping = self._call(None, "PING")
+            ping.slot = self._slot
+            options = evolve(self._dispatcher.options, retry_timeout_s=timeout_s)
+            self._dispatcher.runtime.shell().run(Batch([ping], options))
 
     def _try_step(self) -> list[bytes]:
         node = self._node or self._start_pass()
@@ -217,6 +231,7 @@ class _ClusterScan(_Scan[T]):
     def _start_pass(self) -> Address:
         topology = self._dispatcher.topology()
         place = self._plan.start_pass(topology)
+        self._slot = None if isinstance(place, Address) else place
         if isinstance(place, Address):
             node = self._dispatcher.options.remap(place)
         else:

@@ -3,11 +3,12 @@
 import logging
 import time
 from contextlib import asynccontextmanager
+from functools import partial
 
 import anyio
 import pytest
 
-from tests.simulation.client.applications import connect, stall, together
+from tests.simulation.client.applications import after, connect, stall, together
 from tests.support.client_checks import eventually
 from tests.support.crowds import KINDS, count_costs
 from tests.support.shells import Shell
@@ -109,3 +110,14 @@ async def test_the_cost_is_bounded(shell, trivet_cluster, monkeypatch, caplog, *
     # The broken connection, the shard's failure, its return, and a limit's fallback.
     assert len(lines) <= (3 + kind.has_fallback if situation is outage else 0), lines
     assert not any("{a}" in line for line in lines)
+
+
+@pytest.mark.long
+@pytest.mark.trivet_seeds(1)
+@pytest.mark.parametrize("shell", FORMS, indirect=True)
+async def test_one_caller_sends_the_source_of_a_missing_script(shell, trivet_server):
+    async with connect(shell, trivet_server) as client, trivet_server.clients_slow(10):
+        assert await together(*[client.register_script("return 7")] * 20) == [7] * 20
+        assert "calls=1," in str((await client.info("commandstats"))["cmdstat_eval"])
+        errors = await together(*[partial(after, 0, client.register_script("no Lua"))] * 20)
+        assert all("compiling" in str(error) for error in errors)
