@@ -1,7 +1,8 @@
 # Each target installs everything that it needs. A fresh clone needs only Python 3.11 or newer.
 # docs/development.md has the same steps as plain commands.
 
-# If this is empty, deploy/venv.sh finds one.
+# If this is empty, deploy/venv.sh finds one. Only a value on the command line replaces a good environment, because
+# other tools read a variable of this name too.
 PYTHON ?=
 VENV := .venv
 
@@ -98,7 +99,7 @@ clean:
 
 # This file is new only if the script has made a new environment.
 $(VENV)/pyvenv.cfg .venv-compiled/pyvenv.cfg: always
-	@deploy/venv.sh $(@D) "$(PYTHON)"
+	@deploy/venv.sh $(@D) "$(if $(or $(filter command,$(origin PYTHON)),$(if $(wildcard $(@D)),,new)),$(PYTHON))"
 
 # The installation is editable, so a changed source needs no new one.
 $(VENV)/installed: pyproject.toml setup.py $(VENV)/pyvenv.cfg

@@ -31,6 +31,8 @@ fi
 wanted=$(identify "$python") || refuse "but $python is older or does not run"
 
 if [ "$has" != "$wanted" ] && [ -e "$venv/pyvenv.cfg" ]; then
+    # Debian has this module in the package python3-venv. Without it, the old environment would be gone for nothing.
+    "$python" -c 'import ensurepip' 2>/dev/null || refuse "with its module venv, which $python lacks"
     echo "Replacing $venv, which has another Python, by one with $("$python" --version)." >&2
     rm -rf "$venv"
 fi

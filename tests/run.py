@@ -344,7 +344,7 @@ def benchmarks(run: Run) -> None:
 def continue_in_environment(extra: str) -> Never:
     """Start again with the Python of .venv, where Trivet is installed editable and with this extra."""
     environment = ROOT / ".venv"
-    subprocess.run([ROOT / "deploy/venv.sh", environment, sys.executable], check=True)
+    subprocess.run([ROOT / "deploy/venv.sh", environment, "" if environment.exists() else sys.executable], check=True)
     subprocess.run([environment / "bin/pip", *PIP_INSTALL, "--editable", f".[{extra}]"], cwd=ROOT, check=True)
     python = environment / "bin/python"
     os.execv(python, [str(python), *sys.argv])

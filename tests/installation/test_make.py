@@ -75,5 +75,6 @@ def test_a_good_environment_stays_until_another_python_is_named(clone):
     assert clone.install() == ["3.13"]
     clone.add_python("python3.11", 11)
     assert "python3 is older" in clone.run("make", "demo", "PYTHON=python3").stderr
+    assert clone.run("/bin/sh", "-c", "PYTHON=python3.11 make .venv/installed").returncode == 0
     assert clone.install() == clone.install("PYTHON=python3.13") == ["3.13"]
     assert clone.install(f"PYTHON={clone.bin}/python3.11") == ["3.13", "3.11"]

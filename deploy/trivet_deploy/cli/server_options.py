@@ -14,6 +14,7 @@ from trivet_deploy.model.info import MODE_SETTING, SENTINELS_MIN
 from trivet_deploy.model.settings import PlanError, Shape
 from trivet_deploy.servers.launcher.plan import PLANNED_SETTINGS, setting_options
 from trivet_node.config.loading import ConfigError, load_config
+from trivet_wire.process.portable import IS_WINDOWS
 
 if TYPE_CHECKING:
     # The test kit would delay the start of `trivet up`.
@@ -67,7 +68,9 @@ def program_option(command: F) -> F:
     """Add --server, --endpoint and --tls, for the commands whose servers are temporary."""
     text = "The program of the servers: trivet, redis, valkey, or the path of redis-server or valkey-server."
     options = (
-        click.option("--server", metavar="PROGRAM", callback=_program, help=f"{text}  [default: trivet]"),
+        click.option(
+            "--server", metavar="PROGRAM", callback=_program, help=f"{text}  [default: trivet, on Windows embedded]"
+        ),
         click.option(
             "--endpoint",
             is_flag=True,
@@ -87,7 +90,7 @@ def program_option(command: F) -> F:
 
 
 def _program(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -> str | None:
-    if value in ("", "embedded", "simulated"):
+    if value in ("", "embedded", "simulated") and not (IS_WINDOWS and value == "embedded"):
         raise click.BadParameter("expected trivet, redis, valkey, or the path of redis-server or valkey-server")
     return value and _PROGRAMS.get(value, value)
 
