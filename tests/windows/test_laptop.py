@@ -188,6 +188,9 @@ def test_tools_talk_to_running_servers(capsys):
             run_here(*command, address)
             shown = capsys.readouterr().out
             assert all(str(node.port) in shown for node in cluster.nodes if node.role == "primary"), shown
+        assert shown.isascii()
+        assert run_here("status", "--port", cluster.nodes[0].port) == 1
+        assert "trivet top --once" in capsys.readouterr().err
 
 
 def test_a_fixed_address_holds_on_the_default_loop_of_asyncio(tmp_path, store):

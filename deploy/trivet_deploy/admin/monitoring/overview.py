@@ -11,12 +11,14 @@ from trivet_deploy.model import readiness
 from trivet_deploy.model.health import OK
 from trivet_deploy.model.info import CANNOT_WRITE, average_wait_ms, can_write, key_counts, member_count, sync_state
 from trivet_deploy.model.sample import FleetSample, NodeSample, Sample
+from trivet_wire.process.portable import IS_WINDOWS
 from trivet_wire.slots import SLOT_COUNT
 
 _HEADINGS: Final = ("server", "role", "slots", "lag", "ops/s", "hits", "memory", "keys", "state")
 # Members have no lag that matters.
 _SYNC_HEADINGS: Final = ("server", "role", "slots", "copies", "wait", "ops/s", "hits", "memory", "keys", "state")
-REPLICA_PREFIX: Final = "└ "
+# On Windows, a pipe has a code page without lines.
+REPLICA_PREFIX: Final = "- " if IS_WINDOWS else "└ "
 
 
 def overview(before: FleetSample, now: FleetSample) -> View:

@@ -19,6 +19,7 @@ from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.ports import FIRST_PORT
 from trivet_deploy.servers.launcher.state import ClusterState, StateError
 from trivet_deploy.servers.supervisor.processes import ProcessId
+from trivet_wire.process.portable import IS_WINDOWS
 
 
 class NotFound(Exception):
@@ -181,7 +182,10 @@ def find(port: int | None, folder: Path | None, server: str | None = None) -> Kn
     candidates = [cluster for cluster in known if cluster.running] or known
     if not candidates:
         place = "" if port is None else f" with port {port}"
-        raise NotFound(f"there is no cluster{place}: `trivet up` starts one, and `trivet list` shows all")
+        advice = "`trivet up` starts one, and `trivet list` shows all"
+        if IS_WINDOWS:
+            advice = "`trivet run --cluster` starts one, and `trivet top --once HOST:PORT` shows any other"
+        raise NotFound(f"there is no cluster{place}: {advice}")
     if server is not None and len(candidates) > 1:
         candidates = [cluster for cluster in candidates if cluster.state.plan.find_server(server)] or candidates
     if len(candidates) > 1:
