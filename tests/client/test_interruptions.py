@@ -181,7 +181,10 @@ def test_a_handler_closes_a_subscription_or_the_client(server):
 @pytest.mark.unix("signals")
 def test_a_real_handler_calls_the_client_while_its_thread_waits(server, in_thread):
     def handle(*_):
-        if in_thread:
+        if in_thread and client._dispatcher.runtime.latest.is_entered():
+            # The thread does not wait yet, or serves a tick. It holds the client's lock, so no other thread can help.
+            threads.submit(terminate)
+        elif in_thread:
             threads.submit(client.rpush, "jobs", "stop").result(PATIENCE_S)
         else:
             client.rpush("jobs", "stop")

@@ -43,7 +43,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[RunningCluster]:
             yield running
     else:
         with LocalCluster(down_after_ms=10_000) as local:
-            running = RunningCluster("trivet", [node.port for node in local.nodes])
+            running = RunningCluster("trivet", [node.port for node in local.nodes], local)
             wait_until(running.is_whole, 40, "the cluster is whole")
             yield running
 
