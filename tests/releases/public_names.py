@@ -26,6 +26,13 @@ import click
 _BY_POSITION = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 _BY_NAME = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 _PROTOCOLS = re.compile(r"__(a?(enter|exit|iter|next)|await|call|len|getitem|contains)__")
+_PAGE = Path(__file__).resolve().parents[2] / "docs/releases.md"
+
+
+def public_wire_modules() -> set[str]:
+    """Return the modules of trivet_wire that the manual of the checkout lists, whichever version runs this file."""
+    _, section = _PAGE.read_text(encoding="utf-8").split("### Public modules of trivet_wire\n")
+    return set(re.findall(r"`(\w+)`", section.partition("\n#")[0]))
 
 
 def public_objects() -> Iterator[tuple[str, Any]]:
@@ -34,8 +41,9 @@ def public_objects() -> Iterator[tuple[str, Any]]:
         module = importlib.import_module(package)
         for name in getattr(module, "__all__", ()):
             yield f"{package}:{name}", getattr(module, name)
+    listed = public_wire_modules()
     for found in pkgutil.iter_modules(importlib.import_module("trivet_wire").__path__):
-        if not found.ispkg:
+        if found.name in listed:
             module = importlib.import_module(f"trivet_wire.{found.name}")
             defined = re.findall(
                 r"^(?:async def |def |class )?([A-Za-z]\w*)(?:[(:]| =)", inspect.getsource(module), re.M

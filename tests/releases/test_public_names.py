@@ -6,6 +6,7 @@ import re
 import click
 import pytest
 
+import trivet_wire
 from tests.releases import public_names
 from tests.releases.versions import CHECKOUT, RELEASES, cases, install, output_of
 
@@ -21,6 +22,22 @@ def test_names_and_flags_of_a_release_still_exist(release, tmp_path):
     broken = output_of(*CHECKOUT.python, public_names.__file__, offered)
     if broken:
         pytest.fail(broken, pytrace=False)
+
+
+def wire_modules(version):
+    return {path.stem for path in (version.root / "wire/trivet_wire").glob("[!_]*.py")}
+
+
+def test_the_manual_lists_each_module_of_trivet_wire_0_8_and_only_modules_that_exist():
+    assert {"slots"} <= wire_modules(install("0.8")) <= public_names.public_wire_modules() <= wire_modules(CHECKOUT)
+
+
+def test_a_new_module_of_trivet_wire_is_not_public(tmp_path, monkeypatch):
+    (tmp_path / "new_helper.py").write_text("def assist(): ...\n")
+    monkeypatch.setattr(trivet_wire, "__path__", [*trivet_wire.__path__, str(tmp_path)])
+    modules = {path.partition(":")[0] for path, _ in public_names.public_objects()}
+    assert "trivet_wire.slots" in modules
+    assert "trivet_wire.new_helper" not in modules
 
 
 # Release 0.1 has no plugin.

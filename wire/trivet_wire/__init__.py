@@ -45,5 +45,5 @@ host/            what a server needs of its machine, real or simulated
 record/          a shard's record in synchronous replication, and the voting on it
 process/         logs, files, sockets and signals of a server process
 
-Only `connection` and `process` do I/O.
+Only `connection` and `process` do I/O. Only the modules that docs/releases.md lists are public.
 """
