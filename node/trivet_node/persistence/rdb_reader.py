@@ -202,7 +202,7 @@ class RdbReader:
         elif not self._is_of_valkey and int(code) in (OPCODE_ENTERPRISE_USAGE, OPCODE_ENTERPRISE_SLOT):
             self.source.number()
         elif code >= LOWEST_OPCODE and self._is_recent():
-            raise unknown_opcode(int(code), begin)
+            raise unknown_opcode(int(code) + (VALKEY_TYPE if self._is_of_valkey else 0), begin)
         else:
             return False
         return True
@@ -285,7 +285,7 @@ class RdbReader:
             return self.source.string()
         except RdbError:
             if self._is_recent() and not is_readable(rdb_type):
-                raise unknown_opcode(rdb_type % VALKEY_TYPE, begin - 1) from None
+                raise unknown_opcode(rdb_type, begin - 1) from None
             raise
 
     def _store(self, key: bytes, value: object, expires_at_ms: int, begin: int) -> None:

@@ -10,6 +10,10 @@ from trivet_node.persistence.rdb_source import RdbSource
 OPCODE_KEY_METADATA: Final = 0xF3
 _NAMES: Final = {
     28: "an array",
+    33: "a compressed bitmap",
+    34: "a set with expiring members",
+    35: "a set with expiring members",
+    0xF1: "a key that BLESS protects from eviction",
     23 + VALKEY_TYPE: "a path hash",
     OPCODE_KEY_METADATA: "a key with metadata of a module",
     OPCODE_KEY_METADATA + VALKEY_TYPE: "an unfinished import of slots",
@@ -33,7 +37,9 @@ def compressed_file() -> RdbError:
 
 
 def unknown_opcode(code: int, offset: int) -> RdbError:
-    return RdbError(offset, f"unknown opcode {code}", is_unsupported=True)
+    if code in _NAMES:
+        return unsupported(offset, _NAMES[code])
+    return RdbError(offset, f"unknown opcode {code % VALKEY_TYPE}", is_unsupported=True)
 
 
 def judged_by_version(error: RdbError, version: int) -> RdbError:

@@ -71,7 +71,8 @@ def test_a_snapshot_of_redis_8_10_loads(world, path):
     ("data", "reason"),
     [
         pytest.param(COMPRESSED, "'rdbcompression yes'", id="compressed"),
-        pytest.param(snapshot(b"REDIS0016", TEXT, b"\x22\x01k\x00"), "key 'k': unknown value type 34", id="type"),
+        pytest.param(snapshot(b"REDIS0017", TEXT, b"\x22\x01k\x00"), "key 'k': a set with expiring", id="type"),
+        pytest.param(snapshot(b"REDIS0017", b"\xf1", TEXT), "BLESS", id="opcode"),
     ],
 )
 def test_what_is_unknown_stops_the_start_and_changes_no_file(world, path, data, reason):
@@ -81,6 +82,32 @@ def test_what_is_unknown_stops_the_start_and_changes_no_file(world, path, data, 
         node.restart(**settings)
     assert "--repair" not in str(caught.value)
     assert node.storage.files() == before
+
+
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("BLESS SET k NO-EVICT", "Unknown command 'BLESS'"),
+        ("JSON.SET k $.a.b 1", "json-auto-create-deep-paths"),
+        ("JSON.MERGE k $.a.b 1", "json-auto-create-deep-paths"),
+    ],
+)
+def test_a_write_of_redis_8_12_stops_a_replica_and_a_start(world, line, reason):
+    primary = world.start()
+    replica = world.start(primary)
+    primary.run("JSON.SET k $ {}")
+    replica.wait_for(primary)
+    feed_stream(primary.server, encoded(line), True)
+    primary.run("SET last 1")
+    world.run(100)
+    assert b"master_link_error" in replica.run("INFO replication")
+    assert replica.run("GET last") is None
+    primary.kill()
+    append(primary, encoded(line))
+    before = primary.storage.files()
+    with pytest.raises(StartFailed, match=reason):
+        primary.restart()
+    assert primary.storage.files() == before
 
 
 @pytest.mark.parametrize("prefix", ["_FT.", "FT."])

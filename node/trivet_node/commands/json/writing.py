@@ -5,7 +5,7 @@ A path that has matches replaces them. Otherwise it must name one new member of 
 
 from typing import Final, final
 
-from trivet_node.clients.client import Client
+from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.command import DENYOOM, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.json.lookup import (
     UPDATES,
@@ -32,6 +32,7 @@ from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_wire import errors
 
 _NOT_AT_ROOT: Final = b"ERR new objects must be created at the root"
+_NO_PARENT: Final = b"ERR the parent of the path does not exist, and json-auto-create-deep-paths is not supported"
 
 
 @final
@@ -82,6 +83,9 @@ class _Assignment:
         self.growth: int = len(places) * (self.value_bytes + (0 if name is None else int(most_member_bytes(name))))
         if name is None and self.growth > 0:
             self.growth -= sum([int(tree_bytes(place.value)) for place in places])
+
+    def lacks_parent(self) -> bool:
+        return self._name is not None and not self._places
 
     def apply(self, edit: Edit) -> bool:
         """Store the value wherever the plan still fits the document. Return whether it did anywhere."""
@@ -157,6 +161,10 @@ def json_set(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def _assign(server: Server, client: Client, key: bytes, edit: Edit, plan: _Assignment, *, event: bytes) -> None:
+    # Redis 8.12 can create the missing objects, and propagates the command unchanged. A null would hide that this node
+    # lacks the write. Other JSON commands have no such check, because they can also succeed without a match.
+    if client.flags & PRIMARY != 0 and plan.lacks_parent():
+        raise CommandError(_NO_PARENT)
     if plan.apply(edit):
         finish_edit(server, client, key, edit, event)
         client.reply.ok()

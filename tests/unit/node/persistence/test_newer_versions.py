@@ -43,7 +43,7 @@ def refusal(data):
     return caught.value
 
 
-@pytest.mark.parametrize("header", [b"REDIS0015", b"REDIS0016", b"REDIS0079", b"VALKEY081", b"VALKEY999"])
+@pytest.mark.parametrize("header", [b"REDIS0015", b"REDIS0017", b"REDIS0079", b"VALKEY081", b"VALKEY999"])
 def test_known_types_load_in_any_version(header):
     assert loaded(snapshot(header, TEXT)).run("GET text") == b"plain"
 
@@ -87,13 +87,18 @@ def test_damaged_templates_are_refused(records, reason):
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (snapshot(b"REDIS0016", TEXT, b"\x22\x01k\x00"), "key 'k': unknown value type 34"),
-        (snapshot(b"REDIS0016", b"\xf1", TEXT), "unknown opcode 241"),
+        (snapshot(b"REDIS0017", TEXT, b"\x21\x01k\x00"), "key 'k': a compressed bitmap cannot be loaded"),
+        (snapshot(b"REDIS0017", TEXT, b"\x22\x01k\x00"), "key 'k': a set with expiring members cannot be loaded"),
+        (snapshot(b"REDIS0017", TEXT, b"\x23\x01k\x00"), "key 'k': a set with expiring members cannot be loaded"),
+        (snapshot(b"REDIS0017", b"\xf1", TEXT), "a key that BLESS protects from eviction cannot be loaded"),
+        (snapshot(b"REDIS0017", TEXT, b"\x30\x01k\x00"), "key 'k': unknown value type 48"),
+        (snapshot(b"REDIS0017", b"\xf0", TEXT), "unknown opcode 240"),
         (snapshot(b"REDIS0015", b"\x65\x7f\xff", TEXT), "unknown opcode 101"),
         (snapshot(b"REDIS0016", b"\x00\x01k\xc4"), "uses a new encoding of RDB format version 16"),
         (snapshot(b"VALKEY081", b"\x17\x01k\x00"), "key 'k': a path hash cannot be loaded"),
         (COMPRESSED, "'rdbcompression yes'"),
         # The numbers of one server mean nothing in a file of the other.
+        (snapshot(b"VALKEY081", b"\xf1", TEXT), "unknown opcode 241"),
         (snapshot(b"VALKEY081", TEMPLATE), "unknown opcode 242"),
         (snapshot(b"VALKEY082", REFERRING_KEYS[0]), "key 'packed': unknown value type 30"),
         (snapshot(b"VALKEY081", b"\x6b\x01k", TEXT), "key 'k': unknown value type 107"),
@@ -133,7 +138,8 @@ def test_payloads_with_templates(body):
 @pytest.mark.parametrize(
     ("body", "version", "reply"),
     [
-        (b"\x00\x01v", 16, b"OK"),
+        (b"\x00\x01v", 17, b"OK"),
+        (b"\x21\x00", 17, "ERR Bad data format: a compressed bitmap cannot be loaded"),
         (b"\x16" + HASH_OF_VALKEY, 81, b"OK"),
         (b"\x16" + HASH_OF_VALKEY, 16, "ERR Bad data format: unknown value type 22"),
         (b"\x1d\x02", 15, "ERR Bad data format: a hash template of the unknown form 2 cannot be loaded"),
