@@ -14,7 +14,7 @@ past RESUBSCRIBE, and a login repeats the steps that depend on the user.
                       held EVALSHA would get NOSCRIPT, and a held PUBLISH would count no receivers.
     REPLAY            Continue the watch, and queue the requests of an open transaction again. This is late because the
                       primary would queue the requests of any step that followed MULTI.
-    AWAIT_ANSWER      While the primary is silent, send a PING ahead of new requests, also on an old link. If it is
+    an answer         While the primary is silent, send a PING ahead of new requests, also on an old link. If it is
                       frozen, they stay unsent and run on its successor. Without synchronous replication, nobody could
                       tell whether a write that was sent has run.
 
@@ -30,7 +30,6 @@ from trivet_proxy.machine import answers, commands
 from trivet_proxy.machine.breaks import NO_BOOKMARKS, break_link, invalidate_keys, take_receipts
 from trivet_proxy.machine.link import (
     ATTACHED,
-    AWAIT_ANSWER,
     DECLINED,
     DEFERRED,
     REPLAY,
@@ -72,6 +71,7 @@ def begin(tunnel: TunnelState) -> None:
 def prepare(tunnel: TunnelState) -> bool:
     """Take the next steps, with nothing in flight. Return whether the first unsent request may be sent."""
     link = tunnel.link
+    link.is_ready = False
     if link.status != UP:
         _ask_for_link(tunnel)
         return False
@@ -97,6 +97,12 @@ def ends_session(tunnel: TunnelState, kind: i64) -> bool:
     if tunnel.transaction.is_open:
         return False
     return kind in (commands.LOGIN, commands.MONITOR) or (kind == commands.SUBSCRIPTION and not tunnel.state.is_resp3)
+
+
+def awaits_answer(tunnel: TunnelState) -> bool:
+    """Return whether unsent requests wait for a silent primary. The first bytes on the link end that wait."""
+    is_silent = tunnel.proxy.is_primary_silent and tunnel.link.is_read
+    return is_silent and len(tunnel.unsent) != 0 and not tunnel.bookmarks.is_synchronous
 
 
 def _ask_for_link(tunnel: TunnelState) -> None:
@@ -241,10 +247,8 @@ def _replay(tunnel: TunnelState, link: Link) -> bool:
 
 
 def _await_answer(tunnel: TunnelState, link: Link) -> bool:
-    is_due = link.needs(AWAIT_ANSWER) and tunnel.proxy.is_primary_silent
-    link.finish(AWAIT_ANSWER)
     # A PING would become a part of an open transaction, or use up CLIENT CACHING.
-    if is_due and not tunnel.transaction.is_open and tunnel.state.caching is None:
+    if awaits_answer(tunnel) and not tunnel.transaction.is_open and tunnel.state.caching is None:
         tunnel.send_own(batch_of(commands.OWN_PING, [b"PING"]))
     return not link.is_alone
 

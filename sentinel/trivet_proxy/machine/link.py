@@ -35,7 +35,6 @@ SET_EVENTS: Final = 1
 RESUBSCRIBE: Final = 2
 WAIT_FOR_OTHERS: Final = 4
 REPLAY: Final = 8
-AWAIT_ANSWER: Final = 16
 
 
 @final

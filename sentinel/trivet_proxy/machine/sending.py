@@ -21,7 +21,7 @@ def advance(tunnel: TunnelState) -> None:
     while not tunnel.is_closed and not tunnel.link.is_alone:
         if tunnel.proxy.stopping_since_ms is not None and draining.withholds_next(tunnel):
             break
-        if tunnel.link.is_ready:
+        if tunnel.link.is_ready and not handshake.awaits_answer(tunnel):
             if not tunnel.unsent:
                 break
         elif (

@@ -13,7 +13,7 @@ from trivet_proxy.machine import answers, draining, handshake, notifications
 from trivet_proxy.machine.bookmarks import OF_MESSAGES, text_in
 from trivet_proxy.machine.breaks import break_link
 from trivet_proxy.machine.delivery import deliver, deliver_frame
-from trivet_proxy.machine.link import AWAIT_ANSWER, RESUBSCRIBE, UNUSED, UP
+from trivet_proxy.machine.link import RESUBSCRIBE, UNUSED, UP
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.machine.replies import NotResp
 from trivet_proxy.machine.requests import may_block, may_take_element
@@ -51,8 +51,6 @@ class Tunnel(TunnelState):
             return
         self.kept_bytes += self.splitter.split(data, self.unsent, self.proxy.now_ms)
         self.watch_lateness()
-        if self.proxy.is_primary_silent and self.link.is_read and not self.bookmarks.is_synchronous:
-            self.link.require(AWAIT_ANSWER)
         if self._counted_bytes() > self.proxy.requests_max_bytes:
             self.warn("its waiting requests exceed client-query-buffer-limit")
             self.refuse(answers.REQUESTS_TOO_LARGE)

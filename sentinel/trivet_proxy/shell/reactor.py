@@ -33,6 +33,8 @@ from trivet_wire.host.tls import HandshakeError
 _LINGER_S: Final = 0.001
 _RUN_S: Final = 0.01
 _WINDOW_BYTES: Final = 1024 * 1024
+# The window of a client whose next request, such as SELECT, waits for the earlier replies.
+_WIDE_WINDOW_BYTES: Final = 32 * _WINDOW_BYTES
 _ACCEPTS_PER_BURST: Final = 50
 # So many reads empty the kernel's buffers of a client that back-pressure has stopped.
 _BACKLOG_READS: Final = 256
@@ -278,6 +280,9 @@ class Reactor:
                 return
             # The replies to the proxy's own requests end a hold, and other tunnels may wait for them.
             reads_link = reads_link or tunnel.awaits_own_replies()
+            if tunnel.unsent and tunnel.state.is_admitted:
+                fetched_bytes = client.unsent_bytes + tunnel.link.scanner.partial_bytes
+                reads_link = reads_link or fetched_bytes < min(_WIDE_WINDOW_BYTES, self._proxy.reply_max_bytes)
             # Many clients write a whole pipeline before they read, so output stops only unauthenticated ones.
             reads_client = reads_client and tunnel.state.is_admitted
         client.watch(READABLE if reads_client else 0)

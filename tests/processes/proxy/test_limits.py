@@ -1,6 +1,7 @@
 """The limits of `trivet proxy` on real sockets: time, buffers, back-pressure, and clients that leave."""
 
 import contextlib
+import select
 import signal
 import socket
 
@@ -79,19 +80,20 @@ def test_a_request_or_reply_beyond_its_limit_gets_an_error(servers):
             client.get("large")
 
 
-def test_the_replies_of_a_slow_reader_wait_in_the_node(servers):
+@pytest.mark.parametrize("last", ["PING", "SELECT 0"])
+def test_the_replies_of_a_slow_reader_wait_in_the_node(servers, last):
     node, proxy = servers
     value, process = bytes(MB), psutil.Process(proxy.pid)
     node.call("SET", "value", value)
     before = process.memory_info().rss
     with proxy.connect() as line:
-        line.write(";".join(["GET value"] * 100))
-        wait_until(lambda: b"cmd=get" in node.call("CLIENT", "LIST"), 30, "the node has the requests")
+        line.write("GET value;" * 100 + last)
+        assert next(line.replies) == value
         # The proxy serves others meanwhile, and each round would let it read more.
         with proxy.connect() as other:
             assert all(other.send("PING") for _ in range(1000))
         assert process.memory_info().rss - before < 20 * MB
-        assert all(next(line.replies) == value for _ in range(100))
+        assert all(next(line.replies) == value for _ in range(99))
 
 
 def test_a_slow_reader_gets_a_new_link(servers):
@@ -130,6 +132,40 @@ def test_the_writes_of_a_slow_reader_run(servers):
         line.write("SET written 1")
         wait_until(lambda: node.call("GET", "written"), 10, "the write has run")
         assert all(next(line.replies) == value for _ in range(20))
+
+
+def test_a_write_that_was_held_for_a_silent_primary_runs_before_its_client_reads(servers):
+    node, proxy = servers
+    value = bytes(2 * MB - 100)
+    node.call("SET", "value", value)
+    with proxy.connect() as line:
+        line.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2**17)
+        line.send("DEL written")
+        with paused(node):
+            line.write(";".join(["GET value"] * 20))
+            # Lets the replies become late.
+            assert not select.select([line.sock], [], [], 1.5)[0]
+            line.write("SET written 1")
+            proxy.info()
+        wait_until(lambda: node.call("GET", "written"), 10, "the write has run")
+        assert all(next(line.replies) == value for _ in range(20))
+
+
+def test_a_write_behind_a_request_that_awaits_unread_replies_runs_unless_they_are_too_many(servers, tmp_path):
+    node, value = servers[0], bytes(MB)
+    node.call("SET", "value", value)
+    with (
+        start_sentinel_of(tmp_path, node.port) as sentinel,
+        start_proxy(tmp_path, [sentinel.port]) as proxy,
+        proxy.connect() as line,
+        proxy.connect() as other,
+    ):
+        line.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2**17)
+        line.write("GET value;" * 12 + "SELECT 0;INCR behind;" + "GET value;" * 30 + "SELECT 0;INCR behind")
+        wait_until(lambda: node.call("GET", "behind"), 10, "the first write has run")
+        assert all(other.send("PING") for _ in range(1000))
+        assert node.call("GET", "behind") == b"1"
+        assert [reply for _ in range(46) if (reply := next(line.replies)) != value] == [b"OK", 1, b"OK", 2]
 
 
 def test_a_fast_writer_waits_for_a_slow_primary(servers):

@@ -38,6 +38,19 @@ def test_a_primary_that_was_only_slow_runs_each_request_once(errors, earlier, la
     assert (early.read(), late.read(), late.tunnel.link) == ([1], [reply], link)
 
 
+def test_a_write_behind_late_reads_waits_only_for_the_first_bytes_of_the_primary():
+    scene = Scene(errors=NO_RECEIPTS)
+    client = scene.connect()
+    client.send("GET n")
+    scene.is_frozen = True
+    client.send("GET n;GET n")
+    scene.wait(1000)
+    client.send("INCR n")
+    assert client.tunnel.unsent
+    client.tunnel.from_primary(b"$")
+    assert not client.tunnel.unsent
+
+
 def test_held_clients_share_their_attempts_and_return_together():
     scene = Scene(errors={b"RECEIPTS": b"-LOADING the dataset\r\n"})
     clients = [scene.connect() for _ in range(50)]
