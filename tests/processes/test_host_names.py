@@ -126,3 +126,32 @@ def test_all_connect_while_the_name_server_fails(hosts, tmp_path, failure):
     a.run("ip", "address", "add", "192.0.2.9/24", "dev", "eth0")
     set_zone(tmp_path, ADDRESSES | {"host-a": "192.0.2.9"})
     wait_until(lambda: "laddr=192.0.2.9:" in b.call(6379, "CLIENT", "LIST"), 30, "the proxy follows the name")
+
+
+# Each line of input causes a lookup, which is awaited to its end.
+LOOKUPS = """
+import sys
+from trivet_wire.resolving import start_lookup
+while True:
+    lookup = start_lookup("host-a", 1)
+    lookup.answer.exception()
+    try:
+        print(lookup.targets()[0][1][0], flush=True)
+    except OSError:
+        print("none", flush=True)
+    sys.stdin.readline()
+"""
+
+
+@pytest.mark.long
+def test_only_the_name_server_can_end_a_name(hosts, tmp_path):
+    process = hosts[1].start_and_wait("env", "RES_OPTIONS=timeout:2 attempts:1", sys.executable, "-c", LOOKUPS)
+
+    def address_with(zone):
+        set_zone(tmp_path, zone)
+        print(file=process.stdin, flush=True)
+        return process.stdout.readline().strip()
+
+    assert [address_with("failing"), address_with("silent")] == [ADDRESSES["host-a"]] * 2
+    wait_until(lambda: address_with({}) == "none", 30, "the address is dropped")
+    assert address_with("failing") == "none"

@@ -39,7 +39,8 @@ class Host:
         files = {
             "hosts": f"127.0.0.1 localhost\n127.0.1.1 {name}\n",
             "resolv.conf": "nameserver 192.0.2.1\nsearch .\n",
-            "nsswitch.conf": "hosts: files dns\n",
+            # A source after `dns` turns its failure into "no such name", as `myhostname` does on RHEL.
+            "nsswitch.conf": "hosts: files dns files\n",
         }
         script = "ip link set lo up; "
         for file, text in files.items():

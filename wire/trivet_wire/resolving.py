@@ -5,7 +5,7 @@ resolver reports a failure or is late. A late answer serves the next connection.
 
 Docker and Kubernetes give the address of a stopped server to the next one. So a kept address is dropped if
 
-    the resolver says that the name does not exist,
+    the name server says that the name does not exist,
     another name has moved to the address, or
     the network says that no machine has the address.
 
@@ -33,6 +33,11 @@ _RETRY_S: Final = 0.05
 # Callers share a running lookup for this long, so that a silent name server does not cost a thread for each of them.
 _SHARED_S: Final = 1.0
 _NAMES_MAX: Final = 4096
+# From <arpa/nameser.h> and <netdb.h>.
+_CLASS_IN: Final = 1
+_TYPE_A: Final = 1
+_HOST_NOT_FOUND: Final = 1
+_NO_DATA: Final = 4
 
 # The families and socket addresses of a server.
 Targets = Sequence[tuple[int, tuple[Any, ...]]]
@@ -86,12 +91,19 @@ class Lookup:
         try:
             targets = _ask(host, self._port)
         except Exception as error:
-            if isinstance(error, socket.gaierror) and error.errno not in (socket.EAI_AGAIN, socket.EAI_FAIL):
+            if self._is_gone(host, error):
                 self._keep(())
             self.answer.set_exception(error)
         else:
             self._keep(targets)
             self.answer.set_result(targets)
+
+    def _is_gone(self, host: str, error: Exception) -> bool:
+        if not isinstance(error, socket.gaierror) or error.errno in (socket.EAI_AGAIN, socket.EAI_FAIL):
+            return False
+        # A late "no such name" may be a timeout. Under gevent, a second one would stop the whole process meanwhile.
+        is_prompt = time.monotonic() < self.started_s + self._name.took_s + _LATE_S
+        return not self._name.targets or (is_prompt and _name_server_denies(host))
 
     def _keep(self, targets: Targets) -> None:
         name = self._name
@@ -140,6 +152,26 @@ def _ask(host: str, port: int, flags: int = 0) -> Targets:
     with resolving(host):
         found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
     return [(family, target) for family, _, _, _, target in found]
+
+
+def _name_server_denies(host: str) -> bool:
+    """Check a "no such name" of getaddrinfo() with the name server alone. Without glibc, believe it.
+
+    glibc reports only the result of its last source. So with `hosts: files dns myhostname` in nsswitch.conf, as RHEL
+    has, it also says "no such name" if the name server fails.
+    """
+    try:
+        import ctypes  # noqa: PLC0415 (a Python can be built without it)
+
+        glibc = ctypes.CDLL("libresolv.so.2")
+        # The second name is that of glibc before 2.34.
+        search, h_errno = getattr(glibc, "res_search", None) or glibc["__res_search"], glibc["__h_errno_location"]
+    except (ImportError, OSError, AttributeError):
+        return True
+    h_errno.restype = ctypes.POINTER(ctypes.c_int)
+    reply = ctypes.create_string_buffer(1024)
+    size: int = search(host.encode("idna"), _CLASS_IN, _TYPE_A, reply, len(reply))
+    return size < 0 and h_errno()[0] in (_HOST_NOT_FOUND, _NO_DATA)
 
 
 @contextmanager

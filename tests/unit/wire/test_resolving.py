@@ -3,6 +3,7 @@
 import errno
 import socket
 import threading
+from unittest.mock import Mock
 
 import pytest
 
@@ -84,7 +85,17 @@ async def test_the_next_address_is_tried_and_a_refusal_keeps_them_all(zone):
             assert sock.getpeername() == (OLD, port)
 
 
-def test_a_name_moves_and_ends(zone):
+@pytest.mark.parametrize(("late_s", "is_denied"), [(600, False), (-600, True)], ids=["unconfirmed", "late"])
+def test_a_doubtful_end_of_a_name_keeps_the_address(zone, monkeypatch, late_s, is_denied):
+    monkeypatch.setattr(resolving, "_LATE_S", late_s)
+    monkeypatch.setattr(resolving, "_name_server_denies", lambda _: is_denied)
+    zone["node"] = GONE
+    assert answered("node") == [OLD]
+
+
+def test_a_name_moves_and_ends_without_glibc(zone, monkeypatch):
+    monkeypatch.setattr(resolving, "_LATE_S", 600)
+    monkeypatch.setattr("ctypes.CDLL", Mock(side_effect=OSError))
     for answer, used in [(FAILING, [OLD]), ([NEW], [NEW]), (FAILING, [NEW]), (GONE, []), (FAILING, [])]:
         zone["node"] = answer
         assert answered("node") == used
