@@ -19,6 +19,7 @@ from attrs import field, frozen
 from trivet_client.options import NAMES_OF_REDIS_PY, RetryLost
 from trivet_wire.addresses import Address
 from trivet_wire.client_tls import ClientFiles
+from trivet_wire.host.certificates import trusting_context
 
 _URL: Final = re.compile(
     r"(?:(?P<unix>unix)|(?:redis|valkey)(?P<tls>s)?(?P<sentinel>\+sentinel)?)://"
@@ -180,9 +181,7 @@ def _tls_context(settings: dict[str, Any]) -> ssl.SSLContext:
 
 
 def _trusting(settings: dict[str, Any], authority: str | None) -> ssl.SSLContext:
-    context = ssl.create_default_context(
-        cafile=authority, capath=settings.get("ca_path"), cadata=settings.get("ca_data")
-    )
+    context = trusting_context(authority, settings.get("ca_path"), settings.get("ca_data"))
     mode = settings.get("cert_reqs", ssl.CERT_REQUIRED)
     context.check_hostname = settings.get("check_hostname", True) and mode != ssl.CERT_NONE
     context.verify_mode = mode

@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary
 import attrs
 
 from trivet_wire.addresses import Address
-from trivet_wire.host.certificates import file_versions, read_certificates
+from trivet_wire.host.certificates import file_versions, read_certificates, trusting_context
 
 
 def _absolute(path: str | os.PathLike[str] | None) -> str | None:
@@ -30,7 +30,7 @@ class ClientFiles:
     certificate: str | None = attrs.field(converter=_absolute)
     key: str | None = attrs.field(converter=_absolute)
     password: str | None = attrs.field(default=None, repr=False)
-    make: Callable[[str | None], ssl.SSLContext] = lambda authority: ssl.create_default_context(cafile=authority)
+    make: Callable[[str | None], ssl.SSLContext] = trusting_context
     # One attribute, so that two threads cannot combine an old context with new versions.
     _loaded: tuple[object, ssl.SSLContext | None] = attrs.field(default=(None, None), init=False)
 

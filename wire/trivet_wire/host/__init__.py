@@ -7,7 +7,7 @@
     streams.py    connections that tasks can wait for
     tls.py        TLS for servers and for links between them
     tls_contexts.py  reloads renewed certificates
-    certificates.py  reads when certificates expire
+    certificates.py  which chains of certificates are valid, and when they expire
     tls_sessions.py  cheap handshakes for the many links of a proxy
     file_lock.py  the lock of a file with the identity of a process
     steps.py      named steps of protocols

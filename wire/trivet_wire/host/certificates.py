@@ -1,16 +1,21 @@
-"""Reads from X.509 certificates when they are valid. (RFC 5280, section 4.1.)
+"""The rules for chains of X.509 certificates, and a reader of their validity periods. (RFC 5280, section 4.1.)
 
-Python's `ssl` tells that only for authorities and for the peer of a connection. Nothing here decides whom to trust.
+Python's `ssl` tells that period only for authorities and for the peer of a connection.
 """
 
 import base64
 import contextlib
 import os
 import re
+import ssl
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, NamedTuple
+
+# Python's defaults differ by version. From 3.13 on, they have VERIFY_X509_STRICT, which refuses an authority of plain
+# `openssl req -x509`, and VERIFY_X509_PARTIAL_CHAIN, with which a trusted intermediate authority needs no root.
+VERIFY_FLAGS: Final = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
 
 _PEM_BLOCK: Final = re.compile(rb"-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----([^-]*)-----END")
 _VERSION_TAG: Final = 0xA0
@@ -25,6 +30,13 @@ class Certificate(NamedTuple):
     subject: bytes
     begins_at_s: int
     expires_at_s: int
+
+
+def trusting_context(file: str | None = None, directory: str | None = None, pem: str | None = None) -> ssl.SSLContext:
+    """Return a client's context that trusts these authorities, or else those of the system. Raises OSError."""
+    context = ssl.create_default_context(cafile=file, capath=directory, cadata=pem)
+    context.verify_flags = VERIFY_FLAGS
+    return context
 
 
 def certificates_in(pem: bytes) -> list[Certificate]:

@@ -12,6 +12,8 @@ from typing import Any, Final
 
 import attrs
 
+from trivet_wire.host.certificates import VERIFY_FLAGS
+
 _VERSIONS: Final = {
     "tlsv1": ssl.TLSVersion.TLSv1,
     "tlsv1.1": ssl.TLSVersion.TLSv1_1,
@@ -113,6 +115,7 @@ def client_context(settings: TlsSettings, kind: type[ssl.SSLContext] = ssl.SSLCo
 def _context(protocol: int, settings: TlsSettings, kind: type[ssl.SSLContext] = ssl.SSLContext) -> ssl.SSLContext:
     context = kind(protocol)
     context.check_hostname = False
+    context.verify_flags = VERIFY_FLAGS
     context.sslsocket_class = TlsSocket
     context.options |= ssl.OP_NO_RENEGOTIATION
     versions = _versions(settings.protocols)

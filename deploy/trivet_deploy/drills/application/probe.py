@@ -6,7 +6,6 @@ meet only one request, and no pool of the application would run empty.
 
 import os
 import re
-import ssl
 import string
 from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
@@ -27,6 +26,7 @@ import trio
 
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import NO_RESPONSE, ApplicationRecord, Probe
+from trivet_wire.host.certificates import trusting_context
 
 RATE: Final = 10.0
 # Each probe that waits has a socket, and macOS gives a process 256 files by default.
@@ -156,7 +156,7 @@ class Browser:
         self._jar.extract_cookies(response, place)
 
 
-_tls_context: Final = cache(ssl.create_default_context)
+_tls_context: Final = cache(trusting_context)
 
 
 def _cookie_name(cookie: bytes) -> bytes:

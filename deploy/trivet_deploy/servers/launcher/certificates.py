@@ -5,6 +5,7 @@ import ssl
 from pathlib import Path
 
 from trivet_deploy.servers.launcher.plan import AUTHORITY, CERTIFICATE, CERTIFICATE_FOLDER, KEY
+from trivet_wire.host.certificates import trusting_context
 
 
 class NoCertificates(Exception):
@@ -13,7 +14,7 @@ class NoCertificates(Exception):
 
 def client_context(folder: Path) -> ssl.SSLContext:
     """Return a context that trusts only the authority of the cluster in `folder`. Raises OSError."""
-    context = ssl.create_default_context(cafile=folder / CERTIFICATE_FOLDER / AUTHORITY)
+    context = trusting_context(str(folder / CERTIFICATE_FOLDER / AUTHORITY))
     # That authority has issued one certificate, and the cluster may announce another host since.
     context.check_hostname = False
     return context
