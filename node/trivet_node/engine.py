@@ -115,7 +115,7 @@ class Engine:
 
     def feed(self, client: Client, data: bytes) -> None:
         """Add bytes that a client has sent, and run every request that they complete."""
-        client.last_active_ms = self.server.keyspace.now_ms
+        client.last_active_ms = self.server.monotonic_ms
         if not client.is_active:
             self.server.memory.clients.activate(client)
         unpacked: i64 = len(self.server.keyspace.unpacked)

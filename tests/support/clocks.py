@@ -15,3 +15,14 @@ class TickingClock(Clock):
         self.readings += 1
         self.time_us += self.step_us
         return self.time_us
+
+
+class StillClock(Clock):
+    """Follows the time of the keyspace, which is `lead_ms` ahead of the monotonic time. So a mix of the two shows."""
+
+    def __init__(self, time_us: int, lead_ms: int) -> None:
+        super().__init__(time_us)
+        self.lead_ms = lead_ms
+
+    def monotonic_at(self, now_ms: int) -> int:
+        return now_ms - self.lead_ms

@@ -21,7 +21,7 @@ class TestClusterNode(TestNode):
     def __init__(self, config: Config | None = None) -> None:
         config = config or Config()
         config.cluster_enabled = True
-        super().__init__(config)
+        super().__init__(config, monotonic_ms=1000)
         cluster.join(self.server, "")
         cluster.handle_event(self.server, Tick(), 1000)
         assert self.server.cluster is not None

@@ -36,7 +36,7 @@ class EngineStore:
 
     def run(self, *arguments: Argument) -> Any:
         """Run a command now. Subclasses plant their faults here."""
-        self.node.keyspace.now_ms = self._start_ms + round((trio.current_time() - self._start_s) * 1000)
+        self.node.server.set_time(self._start_ms + round((trio.current_time() - self._start_s) * 1000))
         reply = self.node.call(*arguments)
         assert not isinstance(reply, str), reply
         return reply

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import hiredis
 
+from tests.support.clocks import StillClock
 from tests.support.fake_host import FakeHost
 from trivet_node.clients.client import Client
 from trivet_node.config.settings import Config
@@ -14,6 +15,7 @@ from trivet_node.metrics.clock import Clock
 from trivet_node.server import checks
 from trivet_node.server.connections.lifecycle import add_client, remove_client
 from trivet_node.server.state import Server
+from trivet_node.shell.clock import MONOTONIC_START_MS
 from trivet_wire.connection import Argument, encode_request
 from trivet_wire.quoting import split_words
 
@@ -98,10 +100,11 @@ class TestNode:
         seed: int | str = 1,
         run_id: str = "a" * 40,
         now_ms: int = START_MS,
+        monotonic_ms: int = MONOTONIC_START_MS,
         clock: Clock | None = None,
     ) -> None:
         self.host = FakeHost()
-        clock = clock or Clock(now_ms * 1000 + 123_456)
+        clock = clock or StillClock(now_ms * 1000 + 123_456, now_ms - monotonic_ms)
         self.server = Server(config or Config(), self.host, random.Random(seed), run_id, now_ms, clock=clock)
         self.host.server = self.server
         self.engine = Engine(self.server)
@@ -136,7 +139,12 @@ class TestNode:
 
     def advance(self, milliseconds: int) -> None:
         """Move the clock without a tick of the engine."""
-        self.keyspace.now_ms += milliseconds
+        self.server.set_time(self.keyspace.now_ms + milliseconds)
+
+    def step_clock(self, milliseconds: int) -> None:
+        """Set the time of day, while no time passes."""
+        self.server.stopwatch.clock.lead_ms += milliseconds
+        self.advance(milliseconds)
 
     def tick(self, milliseconds: int = 0) -> bool:
         """Move the clock and run the engine's periodic work. Return whether more of that work is left."""
@@ -144,7 +152,7 @@ class TestNode:
 
     def record_stream(self, backlog_bytes: int = _BACKLOG_BYTES) -> None:
         """Keep the replication stream from now on; see take_stream()."""
-        self.server.replication.no_replicas_since_ms = int(self.keyspace.now_ms)
+        self.server.replication.no_replicas_since_ms = self.server.monotonic_ms
         self._stream_offset = self.server.replication.create_backlog(backlog_bytes).first_offset()
 
     def take_stream_bytes(self) -> bytes:

@@ -23,15 +23,18 @@ class BusNode(TestNode):
     __test__ = False
 
     def __init__(self, number: int) -> None:
-        super().__init__(Config(cluster_enabled=True, cluster_databases=2), seed=number)
+        super().__init__(Config(cluster_enabled=True, cluster_databases=2), seed=number, monotonic_ms=1000)
         self.number = number
         self.is_up = True
         cluster.join(self.server, "")
         assert self.server.cluster is not None
         self.state = self.server.cluster.state
         self.state.myself.host = f"10.0.0.{number}"
-        self.now_ms = 1000
         cluster.handle_event(self.server, Tick(), self.now_ms)
+
+    @property
+    def now_ms(self) -> int:
+        return self.server.monotonic_ms
 
     @property
     def id(self) -> str:
@@ -136,7 +139,6 @@ class Bus:
         for _ in range(0, milliseconds, 50):
             for node in self.nodes:
                 if node.is_up:
-                    node.now_ms += 50
                     node.tick(50)
                     cluster.handle_event(node.server, Tick(), node.now_ms)
                     node.engine.resume_released()

@@ -27,7 +27,7 @@ _SERIAL_BITS: Final = 60
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Wait:
-    """One blocked client. The wait ends at `timeout_at_ms`, Unix milliseconds, or never if that is FOREVER."""
+    """One blocked client. The wait ends at `timeout_at_ms`, monotonic milliseconds, or never if that is FOREVER."""
 
     # Whether CLIENT UNBLOCK and a change of the role may end the wait.
     can_be_unblocked: bool = True
@@ -243,12 +243,11 @@ class BlockedClients:
         if timeout_at_ms != FOREVER:
             self._timeouts.put(_ticket(wait), wait)
 
-    def move_timeouts(self, jump_ms: int) -> None:
-        """Add `jump_ms` to the time of each timeout."""
+    def shorten_timeouts(self, skipped_ms: int) -> None:
         self._timeouts = IdMap()
         for wait in self._waits.values():
             if wait.timeout_at_ms != FOREVER:
-                wait.timeout_at_ms = max(FOREVER + 1, wait.timeout_at_ms + jump_ms)
+                wait.timeout_at_ms = max(FOREVER + 1, wait.timeout_at_ms - skipped_ms)
                 self._timeouts.put(_ticket(wait), wait)
 
     def _add_wait(self, wait: Wait) -> None:

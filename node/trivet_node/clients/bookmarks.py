@@ -19,8 +19,8 @@ class BookmarkedClients:
         self.budget: i64 = 0
         # Up to this offset, the stream lacks effects that a script has kept from it.
         self.incomplete_until: int = -1
-        # When this node has stopped being a primary with synchronous replication, or 0.
-        self.stepped_down_at_ms: int = 0
+        # Until when publishers may still take this node for a primary with synchronous replication.
+        self.stray_until_ms: int = 0
         # When a connection with bookmarks has last ended. Its client may return, and then needs the backlog.
         self.lost_at_ms: int = 0
 

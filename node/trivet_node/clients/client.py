@@ -67,7 +67,7 @@ SILENT: Final = REPLY_OFF | PRIMARY
 
 @final
 class Client:
-    """One connection. Times are Unix milliseconds. Addresses are `host:port`, or `path:0` for a unix socket."""
+    """One connection. Times are monotonic milliseconds. Addresses are `host:port`, or `path:0` for a unix socket."""
 
     def __init__(self, client_id: int, database: Database, address: str, local_address: str, now_ms: int) -> None:
         self.id: int = client_id

@@ -73,7 +73,7 @@ def exceeds_output_limit(config: Config, client: Client, waiting_bytes: int, now
     if client.over_soft_limit_since_ms == 0:
         client.over_soft_limit_since_ms = now_ms
         return False
-    return abs(now_ms - client.over_soft_limit_since_ms) > limit.soft_seconds * MS_PER_S
+    return now_ms - client.over_soft_limit_since_ms > limit.soft_seconds * MS_PER_S
 
 
 def exceeds_query_limit(config: Config, client: Client) -> bool:

@@ -33,13 +33,12 @@ NO_END_MS: Final = 2**63 - 1
 
 @final
 class Pauses:
-    """All pauses, by purpose. Times are Unix milliseconds. A pause includes the millisecond of its end."""
+    """All pauses, by purpose. Times are monotonic milliseconds. A pause includes the millisecond of its end."""
 
     def __init__(self, changes: Changes) -> None:
         # The pause that applies now: its kind and its end.
         self.kind: i64 = NOTHING
         self.until_ms: int = 0
-        self.updated_ms: int = 0
         # The slots that are moving to another node at this moment: 1 for each, or empty.
         self.held_slots: bytes = b""
         self._pauses: dict[int, tuple[int, int]] = {}
@@ -47,7 +46,6 @@ class Pauses:
 
     def begin(self, purpose: int, kind: int, until_ms: int, now_ms: int) -> None:
         """Start the pause for a purpose, or extend it."""
-        self._follow_clock(now_ms)
         present_kind, present_until_ms = self._pauses.get(purpose, (NOTHING, 0))
         self._pauses[purpose] = (max(present_kind, kind), max(present_until_ms, until_ms))
         self.update(now_ms)
@@ -63,7 +61,6 @@ class Pauses:
 
     def update(self, now_ms: int) -> None:
         """Remove the pauses that have ended, and set `kind` and `until_ms` anew."""
-        self._follow_clock(now_ms)
         self._pauses = {purpose: pause for purpose, pause in self._pauses.items() if pause[1] >= now_ms}
         kind, until_ms = max(self._pauses.values(), default=(NOTHING, 0))
         self.until_ms = until_ms
@@ -71,13 +68,12 @@ class Pauses:
             self.kind = kind
             self._changes.report()
 
-    def _follow_clock(self, now_ms: int) -> None:
-        """If the system clock was set back, move the ends with it."""
-        step_ms = max(0, self.updated_ms - now_ms)
-        self.updated_ms = now_ms
+    def shorten(self, skipped_ms: int) -> None:
+        """Let the pauses end this much earlier. The next update() removes those that are over."""
         for purpose, (kind, until_ms) in list(self._pauses.items()):
             if until_ms != NO_END_MS:
-                self._pauses[purpose] = (kind, until_ms - step_ms)
+                self._pauses[purpose] = (kind, until_ms - skipped_ms)
+        self.until_ms = 0
 
     def hold_slots(self, slots: bytes) -> None:
         self.held_slots = slots

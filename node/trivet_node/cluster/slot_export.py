@@ -26,7 +26,6 @@ from trivet_node.cluster.nodes import NEVER
 from trivet_node.cluster.slot_migration import CANCELLED, FAILED, SUCCESS, Migration
 from trivet_node.cluster.slots import slot_flags
 from trivet_node.command import Command, look_up
-from trivet_node.metrics.clock import is_wait_over
 from trivet_wire.replies import encode_command
 from trivet_wire.requests import ANY_BULK_LEN, RequestParser
 from trivet_wire.slots import key_slot
@@ -119,7 +118,7 @@ class SlotStream:
 
 @final
 class Export:
-    """One export. Times are Unix milliseconds."""
+    """One export. Times are monotonic milliseconds."""
 
     def __init__(self, migration: Migration, credentials: list[bytes], table: dict[bytes, Command]) -> None:
         self.migration: Migration = migration
@@ -196,7 +195,7 @@ class Export:
             self.paused_ms = now_ms
             self.migration.change_state(PAUSED, now_ms, self._retry_message)
         request = self._choose_request(now_ms)
-        if not request and abs(now_ms - self._last_request_ms) >= _ALIVE_EVERY_MS and self.state != CONNECTING:
+        if not request and now_ms - self._last_request_ms >= _ALIVE_EVERY_MS and self.state != CONNECTING:
             request = self._request(b"ACK", [])
         if request:
             self._last_request_ms = now_ms
@@ -215,7 +214,7 @@ class Export:
         return len(self._awaited)
 
     def _can_pause(self, now_ms: int, may_pause: bool) -> bool:
-        may_pause = may_pause and is_wait_over(self._pause_again_ms, self._retry_delay_ms(), now_ms)
+        may_pause = may_pause and now_ms >= self._pause_again_ms
         return may_pause and self.stream.waiting_bytes <= _BATCH_BYTES
 
     def _choose_request(self, now_ms: int) -> bytes:
@@ -320,7 +319,7 @@ class Export:
 
     def check_pause(self, now_ms: int) -> None:
         """End a pause that takes too long, unless the target may have claimed the slots."""
-        if self.state == PAUSED and not 0 <= now_ms - self.paused_ms <= self._pause_limit_ms:
+        if self.state == PAUSED and now_ms - self.paused_ms > self._pause_limit_ms:
             slow = "members of the source" if self.waits_for_members else "target and its replicas"
             self._end_pause(f"The {slow} did not answer within {self._pause_limit_ms} ms", now_ms)
 

@@ -41,7 +41,7 @@ _SHARD_END_LENGTH: Final = 16
 
 @final
 class Migration:
-    """The record of one migration on one of its nodes. Times are Unix milliseconds."""
+    """The record of one migration on one of its nodes. Times are monotonic milliseconds."""
 
     def __init__(self, name: str, ranges: list[tuple[int, int]], source_id: str, target_id: str, now_ms: int) -> None:
         self.name: str = name

@@ -107,7 +107,7 @@ def index_range(first: int, last: int, size: int) -> tuple[i64, i64]:
 
 
 def parse_timeout_seconds(server: Server, text: bytes) -> int:
-    """Return when a timeout of `text` seconds ends, in Unix milliseconds. Zero means FOREVER.
+    """Return when a timeout of `text` seconds ends, in monotonic milliseconds. Zero means FOREVER.
 
     The seconds may have a fraction. (Redis: timeout.c getTimeoutFromObjectOrReply.)
     """
@@ -122,7 +122,7 @@ def parse_timeout_seconds(server: Server, text: bytes) -> int:
 
 
 def parse_timeout_ms(server: Server, text: bytes) -> int:
-    """Return when a timeout of `text` milliseconds ends, in Unix milliseconds. Zero means FOREVER."""
+    """Return when a timeout of `text` milliseconds ends, in monotonic milliseconds. Zero means FOREVER."""
     timeout_ms = parse_integer(text)
     if timeout_ms is None:
         raise CommandError(errors.TIMEOUT_NOT_AN_INTEGER)
@@ -135,7 +135,7 @@ def timeout_at_ms(server: Server, timeout_ms: int) -> int:
     if timeout_ms == 0 or timeout_ms > INTEGER_MAX - int(server.keyspace.now_ms):
         # In Redis the sum overflows, and the timeout never ends.
         return FOREVER
-    return int(server.keyspace.now_ms) + timeout_ms
+    return server.monotonic_ms + timeout_ms
 
 
 def parse_slot(text: bytes) -> int:

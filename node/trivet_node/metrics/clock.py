@@ -32,7 +32,6 @@ class Clock:
         """Return the present time in Unix milliseconds. For a clock that stands still, it is still `earlier_ms`."""
         return earlier_ms
 
-
-def is_wait_over(end: i64, duration: i64, now: i64) -> bool:
-    """Return whether a wait of `duration` that ends at `end` is over, or the system clock was set back before it."""
-    return not 0 < end - now <= duration
+    def monotonic_at(self, now_ms: i64) -> int:
+        """Return the monotonic time. A clock that stands still has only `now_ms`, the time of day of its caller."""
+        return int(now_ms)

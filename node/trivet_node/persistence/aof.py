@@ -21,7 +21,6 @@ from mypy_extensions import i64
 
 from trivet_node.changes import Changes
 from trivet_node.config.settings import Config
-from trivet_node.metrics.clock import is_wait_over
 from trivet_node.persistence.aof_buffer import AofBuffer
 from trivet_node.persistence.aof_history import AofHistory
 from trivet_node.persistence.aof_marks import TIME_LINE
@@ -100,7 +99,7 @@ class _OpenFile:
 
 @final
 class AofMachine:
-    """Only its methods change the attributes. Times are Unix milliseconds. `is_saving`: a BGSAVE runs."""
+    """Only its methods change the attributes. Times are monotonic, except in the file. `is_saving`: a BGSAVE runs."""
 
     def __init__(self, config: Config, changes: Changes) -> None:
         self.state: int = OFF
@@ -248,10 +247,10 @@ class AofMachine:
             file = self._file
             if file.waits_since_ms == 0:
                 file.waits_since_ms = now_ms
-            if abs(now_ms - file.waits_since_ms) < _WAIT_MAX_MS and self.buffer_bytes < _WAIT_MAX_BYTES:
+            if now_ms - file.waits_since_ms < _WAIT_MAX_MS and self.buffer_bytes < _WAIT_MAX_BYTES:
                 return []
             # An alert takes this count for a slow disk, which a full buffer alone does not show.
-            if abs(now_ms - file.synced_ms) >= _WAIT_MAX_MS:
+            if now_ms - file.synced_ms >= _WAIT_MAX_MS:
                 self.delayed_syncs += 1
         return [AofEffect(WRITE)]
 
@@ -262,13 +261,8 @@ class AofMachine:
     def tick(self, now_ms: int, is_saving: bool) -> list[AofEffect]:
         """Write what has waited or failed, or start the sync that is due."""
         file = self._file
-        is_due = is_wait_over(file.retry_ms, MS_PER_S, now_ms) if file.write_error else file.waits_since_ms != 0
+        is_due = now_ms >= file.retry_ms if file.write_error else file.waits_since_ms != 0
         return self.flush(now_ms, False) if is_due else self._sync_if_due(now_ms, is_saving)
-
-    def follow_clock_step(self, step_ms: int) -> None:
-        """Keep the times of the next sync and of the next try after the time of day was set."""
-        self._file.synced_ms += step_ms
-        self._file.retry_ms += step_ms
 
     def sync_ended(self, failure: str, now_ms: int) -> list[AofEffect]:
         """Handle the end of a START_SYNC. `failure` is empty if it succeeded."""
@@ -421,7 +415,7 @@ class AofMachine:
         policy = self._config.appendfsync
         if policy == ALWAYS:
             return [AofEffect(SYNC)]
-        if self.is_syncing or 0 <= now_ms - file.synced_ms < MS_PER_S or (policy == NEVER and not file.sync_error):
+        if self.is_syncing or now_ms - file.synced_ms < MS_PER_S or (policy == NEVER and not file.sync_error):
             return []
         self.is_syncing = True
         self._syncing_write = self.next_write - 1

@@ -121,6 +121,7 @@ class AofHistory:
         # The last state in the file.
         self.state: NodeState | None = None
         self.may_have_new_state: bool = False
+        # These two are monotonic.
         self.next_alive_ms: int = 0
         self.next_limit_ms: int = 0
         # Both clocks at the last tick.

@@ -5,7 +5,6 @@
 
 from typing import Final, final
 
-from trivet_node.metrics.clock import is_wait_over
 from trivet_wire.units import MS_PER_S
 
 NOT_YET: Final = -1
@@ -16,7 +15,7 @@ _DELAY_MAX: Final = 60
 
 @final
 class Rewrites:
-    """Times are Unix milliseconds. Durations are seconds, or NOT_YET."""
+    """Times are monotonic milliseconds. Durations are seconds, or NOT_YET."""
 
     def __init__(self) -> None:
         # The number of the last rewrite, and how many have started since CONFIG RESETSTAT.
@@ -53,4 +52,4 @@ class Rewrites:
 
     def is_delayed(self, now_ms: int, unit_ms: int) -> bool:
         delay_ms = self._delay * unit_ms
-        return self.failures >= _FAILURES_MAX and not is_wait_over(self._failed_ms + delay_ms, delay_ms, now_ms)
+        return self.failures >= _FAILURES_MAX and now_ms < self._failed_ms + delay_ms

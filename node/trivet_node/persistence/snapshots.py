@@ -53,9 +53,9 @@ class ChildProgress:
 
 @final
 class SnapshotState:
-    """Snapshot state of one node. Times are Unix milliseconds. Durations are seconds, or NOT_YET."""
+    """Snapshot state of one node. Times are monotonic milliseconds. Durations are seconds, or NOT_YET."""
 
-    def __init__(self, points: tuple[tuple[int, int], ...], now_ms: int, changes: Changes) -> None:
+    def __init__(self, points: tuple[tuple[int, int], ...], now_ms: int, unix_ms: int, changes: Changes) -> None:
         # The pairs (seconds, changes) of the setting `save`.
         self.points: tuple[tuple[int, int], ...] = points
         self.in_progress: bool = False
@@ -69,12 +69,13 @@ class SnapshotState:
         self.lacks_history: bool = False
         self.last_succeeded: bool = True
         self.last_save_ms: int = now_ms
+        self.last_save_unix_ms: int = unix_ms
         self.last_duration_s: int = NOT_YET
         self.count: int = 0
         self._changes: Changes = changes
         self.child: ChildProgress = ChildProgress()
         self.last_copied_bytes: int = 0
-        # The loading of the data at the start: the size of the files, the loaded part, and the start time.
+        # The loading of the data at the start: the size of the files, the loaded part, and the start in Unix time.
         self.is_loading: bool = False
         self.load_bytes: int = 0
         self.loaded_bytes: int = 0
@@ -102,7 +103,7 @@ class SnapshotState:
             return None
         changes = self.changes(dirty)
         for seconds, needed in self.points:
-            if changes >= needed and abs(now_ms - self.last_save_ms) > seconds * MS_PER_S:
+            if changes >= needed and now_ms - self.last_save_ms > seconds * MS_PER_S:
                 return seconds, needed
         return None
 
@@ -134,7 +135,7 @@ class SnapshotState:
         """Record that the node kills the child on purpose. The save is in progress until ended() is called."""
         self._was_stopped = True
 
-    def ended(self, now_ms: int, succeeded: bool) -> None:
+    def ended(self, now_ms: int, unix_ms: int, succeeded: bool) -> None:
         """Record the end of the background save."""
         self.in_progress = False
         if succeeded or not self._was_stopped:
@@ -143,15 +144,15 @@ class SnapshotState:
         self.last_duration_s = (now_ms - self._started_ms) // MS_PER_S
         if succeeded:
             self.lacks_history = self.lacks_history and self._is_before_history
-            self._note_saved(now_ms, self._started_dirty)
+            self._note_saved(now_ms, unix_ms, self._started_dirty)
 
-    def saved(self, now_ms: int, dirty: int) -> None:
+    def saved(self, now_ms: int, unix_ms: int, dirty: int) -> None:
         """Record a successful save in the foreground."""
         self.must_be_replaced = False
         self.lacks_history = False
         self.last_succeeded = True
         self._changes.report()
-        self._note_saved(now_ms, dirty)
+        self._note_saved(now_ms, unix_ms, dirty)
 
     def load_began(self, size_bytes: int, now_ms: int) -> None:
         """Record the start of loading files of this size."""
@@ -181,8 +182,8 @@ class SnapshotState:
 
     def waits_after_failure(self, now_ms: int) -> bool:
         """Return whether the last snapshot has failed so recently that the next one must wait."""
-        return not self.last_succeeded and abs(now_ms - self._last_try_ms) <= _RETRY_MS
+        return not self.last_succeeded and now_ms - self._last_try_ms <= _RETRY_MS
 
-    def _note_saved(self, now_ms: int, dirty: int) -> None:
-        self.last_save_ms = now_ms
+    def _note_saved(self, now_ms: int, unix_ms: int, dirty: int) -> None:
+        self.last_save_ms, self.last_save_unix_ms = now_ms, unix_ms
         self._saved_dirty = dirty

@@ -20,7 +20,7 @@ _STATE_NAMES: Final = ["connect", "connecting", "handshake", "sync", "connected"
 
 @final
 class PrimaryLinkState:
-    """The link to the primary at `host`:`port`. Times are Unix milliseconds; 0 means never."""
+    """The link to the primary at `host`:`port`. Times are monotonic milliseconds; 0 means never."""
 
     def __init__(self, host: str, port: int) -> None:
         self.host: str = host
@@ -94,15 +94,6 @@ class PrimaryLinkState:
     def contact_ms(self) -> int:
         """Return when the last part of the stream arrived. The age of the data counts from then."""
         return self.earlier_contact_ms if self.client is None else int(self.client.last_active_ms)
-
-    def follow_clock_step(self, step_ms: int, now_ms: int) -> None:
-        """Keep the age of the data after the time of day was set forward. Times from after the step become `now_ms`."""
-        if self.down_since_ms != 0:
-            self.down_since_ms = min(self.down_since_ms + step_ms, now_ms)
-        if self.earlier_contact_ms != 0:
-            self.earlier_contact_ms = min(self.earlier_contact_ms + step_ms, now_ms)
-        if self.client is not None:
-            self.client.last_active_ms = min(int(self.client.last_active_ms) + step_ms, now_ms)
 
     def receive(self, data: bytes) -> None:
         """Record received bytes, before the engine executes them."""

@@ -56,7 +56,7 @@ class Recovery:
         # If the loaded data has writes beyond its last known point: the ID and the offset of that point.
         self.torn_id: bytes = b""
         self.torn_offset: int = 0
-        # How long this node has waited for replicas, up to the Unix time `counted_at_ms`.
+        # How long this node has waited for replicas, up to the monotonic time `counted_at_ms`.
         self.waited_ms: int = 0
         self.counted_at_ms: int = 0
         # The replicas that have refused to send their data.

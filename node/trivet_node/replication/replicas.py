@@ -23,7 +23,7 @@ _STATE_NAMES: Final = ["", "wait_bgsave", "wait_bgsave", "send_bulk", "online"]
 
 @final
 class Replica:
-    """One replica of this primary. Times are Unix milliseconds."""
+    """One replica of this primary. Times are monotonic milliseconds."""
 
     def __init__(self, client: Client) -> None:
         self.client: Client = client

@@ -37,7 +37,7 @@ class SharedEvents:
 
 @final
 class Replication:
-    """The replication state of one node. Times are Unix milliseconds."""
+    """The replication state of one node. Times are monotonic milliseconds."""
 
     def __init__(self, role: Role, replication_id: bytes, now_ms: int, changes: Changes) -> None:
         self.role: Role = role

@@ -124,7 +124,7 @@ def count_good_replicas(server: Server) -> int:
     """
     if server.synchronous.in_sync.members():
         return len(server.synchronous.in_sync.members()) - 1
-    return server.replication.replicas.count_good(server.config.min_replicas_max_lag, int(server.keyspace.now_ms))
+    return server.replication.replicas.count_good(server.config.min_replicas_max_lag, server.monotonic_ms)
 
 
 def _lacks_good_replicas(server: Server) -> bool:
@@ -137,7 +137,7 @@ def _lacks_good_replicas(server: Server) -> bool:
 def _has_first_replicas(server: Server) -> bool:
     """Return whether a new primary serves with enough replicas. Its in-sync set may still name nodes that are gone."""
     config = server.config
-    connected = server.replication.replicas.count_good(config.min_replicas_max_lag, int(server.keyspace.now_ms))
+    connected = server.replication.replicas.count_good(config.min_replicas_max_lag, server.monotonic_ms)
     is_serving = server.checks & (CHECK_GOOD_REPLICAS | CHECK_PAUSED | CHECK_SUSPENDED) == 0
     return is_serving and connected >= config.min_replicas_to_write
 

@@ -72,8 +72,6 @@ from trivet_wire.replies import encode_command
 from trivet_wire.slots import key_slot
 from trivet_wire.units import MS_PER_S
 
-# The machine ticks at least once a second, so its clock is never further behind.
-_STALE_MAX_MS: Final = 1000
 # With a shorter timeout, nodes that work would be marked as failing. Redis checks only ten times a second.
 _NODE_TIMEOUT_MIN_MS: Final = 200
 _LONG_MS: Final = 2**62
@@ -174,21 +172,10 @@ def handle_event(server: Server, event: Event, now_ms: int, *, is_busy: bool = F
     if machine is not None:
         if not is_busy:
             # The clock of the keyspace stands still while a command runs.
-            _update_unix_offset(server, machine.state, now_ms)
+            machine.state.unix_offset_ms = int(server.stopwatch.clock.updated_ms(server.keyspace.now_ms)) - now_ms
         _report_replication(server, machine.state)
         _carry_out(server, machine.step(event, now_ms), is_busy)
         _apply_state(server, machine.state)
-
-
-def _update_unix_offset(server: Server, state: ClusterState, now_ms: int) -> None:
-    """Follow the time of day. A step forward must not make the data of a replica too old for an election."""
-    # The time of the keyspace is old after a stop of the process, which would then look like a step.
-    unix_ms = int(server.stopwatch.clock.updated_ms(server.keyspace.now_ms))
-    step_ms = unix_ms - now_ms - state.unix_offset_ms
-    link = server.replication.primary_link
-    if step_ms > _STALE_MAX_MS and state.unix_offset_ms != 0 and link is not None:
-        link.follow_clock_step(step_ms, unix_ms)
-    state.unix_offset_ms = unix_ms - now_ms
 
 
 def report_link(server: Server) -> None:
@@ -407,9 +394,7 @@ def send_publication(server: Server, publication: Publication) -> None:
 
 def update_clock(server: Server, state: ClusterState) -> None:
     """Set the machine's clock to the present time, for a command that reads it."""
-    elapsed_ms = int(server.keyspace.now_ms) - state.unix_offset_ms - state.now_ms
-    # The system time may have been changed since the machine's last event.
-    state.now_ms += min(max(elapsed_ms, 0), _STALE_MAX_MS)
+    state.now_ms = max(state.now_ms, server.monotonic_ms)
 
 
 def _report_replication(server: Server, state: ClusterState) -> None:
@@ -421,7 +406,7 @@ def _report_replication(server: Server, state: ClusterState) -> None:
         # A replica that has come this far lacks no acknowledged write.
         state.myself.offset = min(state.myself.offset, server.flushed_offset)
     state.data_shard_id = server.role.data_shard_id
-    state.primary_silent_ms = 0 if primary_link is None else int(server.keyspace.now_ms) - primary_link.contact_ms()
+    state.primary_silent_ms = 0 if primary_link is None else server.monotonic_ms - primary_link.contact_ms()
     state.accepts_handover = server.config.replica_priority != 0 and not server.shutdown.is_waiting()
     if has_failed_disk(server) or (state.follows_record and not server.synchronous.in_sync.is_member()):
         state.accepts_handover = False
@@ -448,7 +433,7 @@ def _report_replication(server: Server, state: ClusterState) -> None:
             state.myself.earlier_ids = {}
             state.todo |= ANNOUNCE
     else:
-        state.primary_link_down_ms = max(1, int(server.keyspace.now_ms) - primary_link.down_since_ms)
+        state.primary_link_down_ms = max(1, server.monotonic_ms - primary_link.down_since_ms)
         if not state.myself.is_synced:
             state.myself.history_id = replication.resume_point()[0].decode()
             earlier = replication.history.earlier_ids()[-_EARLIER_IDS_MAX:] if replication.can_resume else []

@@ -38,7 +38,7 @@ def tick(server: Server, now_ms: int) -> bool:
     keyspace = server.keyspace
     server.set_time(now_ms)
     if server.debug.cron_paused:
-        server.blocking.tick(now_ms)
+        server.blocking.tick(server.monotonic_ms)
         return False
     if server.checks & CHECK_PAUSED != 0:
         pause.end_due_pauses(server)
@@ -59,7 +59,7 @@ def tick(server: Server, now_ms: int) -> bool:
     continue_slot_migrations(server)
     redirect_blocked_clients(server)
     serve_due_keys(server)
-    server.blocking.tick(now_ms)
+    server.blocking.tick(server.monotonic_ms)
     if server.tracking.clients != 0:
         tracking.enforce_table_limit(server)
     save_if_due(server)
@@ -69,7 +69,7 @@ def tick(server: Server, now_ms: int) -> bool:
     more = eviction.tick(server) or more
     more = receipts.tick(server) or more
     sharing.tick(server)
-    server.stats.sample(now_ms)
+    server.stats.sample(server.monotonic_ms)
     replication_cron.tick(server)
     synchronous.advance(server)
     if first_replicas.tick(server):

@@ -18,7 +18,6 @@ from trivet_node.clients.blocking import FOREVER, Wait
 from trivet_node.clients.client import Client
 from trivet_node.clients.pause import BY_SHUTDOWN, EVERYTHING, NO_END_MS, WRITES
 from trivet_node.cluster.effects import SaveConfig
-from trivet_node.metrics.clock import is_wait_over
 from trivet_node.replication.failover import is_synced
 from trivet_node.replication.replicas import ONLINE, Replica
 from trivet_node.server.connections import pause
@@ -68,7 +67,7 @@ def start(server: Server, options: frozenset[str]) -> bool:
     server.drivers.process.notify_supervisor("STOPPING=1")
     if FAILOVER in options and _may_wait(server) and handover.is_primary(server):
         shutdown.state = HANDS_OVER
-        shutdown.timeout_at_ms = int(server.keyspace.now_ms) + server.config.shutdown_timeout * MS_PER_S
+        shutdown.timeout_at_ms = server.monotonic_ms + server.config.shutdown_timeout * MS_PER_S
         server.log.notice("Asking for a failover before shutting down.")
         _continue_handover(server)
         return server.shutdown.state == FINISHED
@@ -82,7 +81,7 @@ def tick(server: Server) -> None:
         _continue_handover(server)
     elif shutdown.state != REDIRECTS:
         check_progress(server)
-    elif is_wait_over(shutdown.timeout_at_ms, _REDIRECT_MS, server.keyspace.now_ms):
+    elif _is_late(server):
         _wait_or_finish(server)
     elif server.cluster is not None:
         report_handover(server)
@@ -93,7 +92,7 @@ def _continue_handover(server: Server) -> None:
     if not handover.is_primary(server):
         server.log.notice("A replica has taken over.")
         shutdown.state = REDIRECTS
-        shutdown.timeout_at_ms = int(server.keyspace.now_ms) + _REDIRECT_MS
+        shutdown.timeout_at_ms = server.monotonic_ms + _REDIRECT_MS
         return
     obstacle = "no replica has taken over within shutdown-timeout" if _is_late(server) else handover.obstacle(server)
     if obstacle:
@@ -110,7 +109,7 @@ def _wait_or_finish(server: Server) -> bool:
     if not _may_wait(server) or not _lagging(server):
         return _finish(server)
     shutdown.state = WAITS_FOR_REPLICAS
-    shutdown.timeout_at_ms = int(server.keyspace.now_ms) + server.config.shutdown_timeout * MS_PER_S
+    shutdown.timeout_at_ms = server.monotonic_ms + server.config.shutdown_timeout * MS_PER_S
     if server.role.is_primary:
         request_acknowledgements(server)
     pause.pause(server, BY_SHUTDOWN, WRITES, NO_END_MS)
@@ -139,8 +138,7 @@ def abort(server: Server) -> bool:
 
 
 def _is_late(server: Server) -> bool:
-    timeout_ms = server.config.shutdown_timeout * MS_PER_S
-    return is_wait_over(server.shutdown.timeout_at_ms, timeout_ms, server.keyspace.now_ms)
+    return server.monotonic_ms >= server.shutdown.timeout_at_ms
 
 
 def _may_wait(server: Server) -> bool:
@@ -213,7 +211,7 @@ def _log_replicas(server: Server) -> None:
     lagging = _lagging(server)
     for replica in lagging:
         behind = server.replication.history.offset - replica.acknowledged
-        lag_s = replica.lag_s(int(server.keyspace.now_ms)) if replica.state == ONLINE else 0
+        lag_s = replica.lag_s(server.monotonic_ms) if replica.state == ONLINE else 0
         server.log.warning(
             f"Lagging replica {replica.name()} reported offset {behind} behind master, lag={lag_s}, "
             f"state={replica.state_name()}.",

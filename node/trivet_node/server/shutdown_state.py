@@ -31,7 +31,7 @@ class ShutdownState:
     def __init__(self) -> None:
         self.state: int = NOT_REQUESTED
         self.options: frozenset[str] = frozenset()
-        # When the node stops waiting in this state, in Unix milliseconds.
+        # When the node stops waiting in this state, in monotonic milliseconds.
         self.timeout_at_ms: int = 0
         self.handover_requests: int = 0
 

@@ -24,7 +24,7 @@ from trivet_node.command import Command
 from trivet_node.config.settings import Config
 from trivet_node.keyspace.eviction import EvictionPool
 from trivet_node.keyspace.keyspace import Keyspace
-from trivet_node.metrics.clock import Clock, is_wait_over
+from trivet_node.metrics.clock import Clock
 from trivet_node.metrics.counters import Stats
 from trivet_node.metrics.stopwatch import Stopwatch
 from trivet_node.persistence.aof import AofMachine
@@ -89,7 +89,8 @@ class Server:
     """The state of one node.
 
     `clock` is the node's clock; the default one stands still. Commands see the time `keyspace.now_ms`, in Unix
-    milliseconds, which only update_time() and set_time() move.
+    milliseconds. Somebody can set that time, so it is for data and reports: each wait or age uses `monotonic_ms`.
+    Only update_time() and set_time() move the two.
     """
 
     def __init__(  # noqa: PLR0915 (one line for each concern)
@@ -101,6 +102,8 @@ class Server:
         self._draws: librt.random.Random | None = None
         self.run_id: str = run_id
         self.started_ms: int = now_ms
+        clock = clock or Clock()
+        self.monotonic_ms: int = clock.monotonic_at(now_ms)
         self.keyspace: Keyspace = Keyspace(config.database_count(), config.cluster_enabled)
         self.keyspace.usage.random, self.keyspace.now_ms = random, now_ms
         self.changes: Changes = Changes()
@@ -128,12 +131,14 @@ class Server:
         self.bookmarks: BookmarkedClients = BookmarkedClients()
         self.stats: Stats = Stats()
         self.debug: DebugSwitches = DebugSwitches()
-        self.stopwatch: Stopwatch = Stopwatch(clock or Clock())
-        self.snapshots: SnapshotState = SnapshotState(config.save, now_ms, self.changes)
+        self.stopwatch: Stopwatch = Stopwatch(clock)
+        self.snapshots: SnapshotState = SnapshotState(config.save, self.monotonic_ms, now_ms, self.changes)
         self.aof: AofMachine = AofMachine(config, self.changes)
         self.propagation: Propagation = Propagation()
         self.role: Role = Role(config.cluster_enabled, self.changes)
-        self.replication: Replication = Replication(self.role, new_replication_id(random), now_ms, self.changes)
+        self.replication: Replication = Replication(
+            self.role, new_replication_id(random), self.monotonic_ms, self.changes
+        )
         self.synchronous: SyncMachine = SyncMachine(run_id, random)
         self.held_replies: HeldReplies = HeldReplies(self.changes)
         self.local_member: LocalMember = LocalMember()
@@ -192,11 +197,12 @@ class Server:
     def update_time(self) -> None:
         """Read the clock. The shell calls this before each event. While a command runs, the time stands still."""
         if self.call_depth == 0:
-            self.keyspace.now_ms = self.stopwatch.clock.updated_ms(self.keyspace.now_ms)
+            self.set_time(self.stopwatch.clock.updated_ms(self.keyspace.now_ms))
 
     def set_time(self, now_ms: i64) -> None:
         """Continue at a time that the caller has read from the clock, even inside a command."""
         self.keyspace.now_ms = now_ms
+        self.monotonic_ms = self.stopwatch.clock.monotonic_at(now_ms)
 
     def set_slot_exports(self, exports: list[Export]) -> None:
         self.slot_exports = exports
@@ -233,7 +239,7 @@ class Server:
         client.flags |= closing
         primary_link = self.replication.primary_link
         if primary_link is not None and primary_link.client is client:
-            primary_link.mark_closing(int(self.keyspace.now_ms))
+            primary_link.mark_closing(self.monotonic_ms)
         self.blocking.forget(client)
         self.mark_pending(client)
 
@@ -244,7 +250,8 @@ class Server:
         """
         self.drivers.process.give_way()
         now_us = self.stopwatch.clock.now_us()
-        if not is_wait_over(self.stay_alive_at_us, _ALIVE_EVERY_US, now_us):
+        # The time of day is cheaper to read, and a step of it only makes one answer early.
+        if 0 < self.stay_alive_at_us - now_us <= _ALIVE_EVERY_US:
             return
         self.stay_alive_at_us = now_us + _ALIVE_EVERY_US
         self.serve_during_command(self._serve_peers)

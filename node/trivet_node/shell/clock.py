@@ -1,10 +1,15 @@
 """The clock of a node."""
 
+from typing import Final
+
 from mypy_extensions import i64
 
 from trivet_node.metrics.clock import Clock
 from trivet_wire.host.host import Host
 from trivet_wire.units import US_PER_MS
+
+# The monotonic time of a node begins at 35 years. So a time of 0, for "never", is long ago even just after a boot.
+MONOTONIC_START_MS: Final = 1_100_000_000_000
 
 
 class HostClock(Clock):
@@ -18,7 +23,10 @@ class HostClock(Clock):
         return self._host.unix_us() + self.offset_us
 
     def monotonic_ms(self) -> int:
-        return self._host.monotonic_ms()
+        return MONOTONIC_START_MS + self._host.monotonic_ms()
+
+    def monotonic_at(self, now_ms: i64) -> int:
+        return self.monotonic_ms()
 
     def updated_ms(self, earlier_ms: i64) -> i64:
         return self.now_ms()

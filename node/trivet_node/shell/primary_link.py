@@ -322,7 +322,7 @@ class PrimaryLink(PrimaryLinkControl):
         while True:
             self._host.disk.write_all(snapshot.file, [parser.feed(data)])
             link.transferred_bytes = parser.received
-            link.last_io_ms = int(self.server.keyspace.now_ms)
+            link.last_io_ms = self.server.monotonic_ms
             if parser.is_announced and not announced:
                 announced = True
                 link.transfer_bytes = max(0, parser.length)
@@ -338,7 +338,7 @@ class PrimaryLink(PrimaryLinkControl):
         """Serve the link as a client. `ends` are its remote and local address. `rest` begins the stream."""
         sock = stream.release()
         client: Client = add_client(self.server, *ends)
-        client.last_active_ms = self.server.stopwatch.clock.now_ms()
+        client.last_active_ms = self.server.stopwatch.clock.monotonic_ms()
         replica.link_connected(self.server, client)
         self.reactor.add(sock, client)
         replica.send_acknowledgement(self.server, link)

@@ -202,7 +202,11 @@ class Reactor(SocketControl):
         server = self.engine.server
         # A silent node must go on counting as absent, and holds writes already.
         is_silent = server.busy is not None and server.busy.is_silent
-        if server.cluster is not None and not is_silent and server.cluster.was_absent(self._host.monotonic_ms()):
+        if (
+            server.cluster is not None
+            and not is_silent
+            and server.cluster.was_absent(server.stopwatch.clock.monotonic_ms())
+        ):
             # The next Server.stay_alive() decides whether replies must be withheld.
             return
         self._flush_earlier_replies(busy)
@@ -286,14 +290,14 @@ class Reactor(SocketControl):
         return len(events) + unfinished
 
     def _begin_burst(self) -> i64:
-        """Set the time of the keyspace, and return it."""
+        """Read the clocks, and return the monotonic time."""
         server = self.engine.server
         server.stats.bursts += 1
-        previous_ms = server.keyspace.now_ms
+        previous_ms = server.monotonic_ms
         server.update_time()
-        begin_ms = server.keyspace.now_ms
-        if server.cluster is not None and not 0 <= begin_ms - previous_ms <= _GAP_MS:
-            check_absence(server, self._host.monotonic_ms())
+        begin_ms = server.monotonic_ms
+        if server.cluster is not None and begin_ms - previous_ms > _GAP_MS:
+            check_absence(server, begin_ms)
         self._dirty = server.keyspace.dirty
         return begin_ms
 
@@ -366,7 +370,7 @@ class Reactor(SocketControl):
         """Long work can also run outside a burst, for example when a pause ends, and can answer blocked clients."""
         server = self.engine.server
         if period.is_long() and not server.held_replies.is_on:
-            check_absence(server, self._host.monotonic_ms())
+            check_absence(server, server.stopwatch.clock.monotonic_ms())
             if may_be_replaced(server):
                 self._withhold_replies(self._with_replies(None))
         end_period(server, period)
@@ -395,12 +399,12 @@ class Reactor(SocketControl):
         server = self.engine.server
         clock = server.stopwatch.clock
         for index, entry in enumerate(entries):
-            now_ms = clock.now_ms()
+            now_ms = clock.monotonic_ms()
             if now_ms - begin_ms > _GAP_MS:
                 begin_ms = now_ms
                 # The output commit has judged these replies already, even if this node steps down now.
                 is_gated = server.held_replies.is_on
-                if (check_absence(server, self._host.monotonic_ms()) or lost_slots(server)) and not is_gated:
+                if (check_absence(server, now_ms) or lost_slots(server)) and not is_gated:
                     self._withhold_replies(entries[index:])
                 self._flush_writes()
             self._flush(entry)
@@ -444,7 +448,7 @@ class Reactor(SocketControl):
                 client.parser.feed(data)
                 self.engine.answer_while_busy(client)
         if server.config.timeout != 0 and (may_have_input or client.flags & UNFINISHED != 0):
-            client.last_active_ms = server.stopwatch.clock.now_ms()
+            client.last_active_ms = server.stopwatch.clock.monotonic_ms()
         if server.held_replies.is_on and client.flags & SENTINEL == 0 and client.dataless_bytes != len(client.reply):
             # The output commit has not seen the writes of this burst yet.
             server.mark_pending(client)
@@ -490,7 +494,7 @@ class Reactor(SocketControl):
         client = add_client(server, _address_text(address) if address else local_address, local_address)
         if self._answers_sentinels and server.config.timeout != 0:
             # The time of the keyspace stands still.
-            client.last_active_ms = server.stopwatch.clock.now_ms()
+            client.last_active_ms = server.stopwatch.clock.monotonic_ms()
         self.add(sock, client)
 
     def _refuse_handshake(self, client: Client, error: HandshakeError) -> None:

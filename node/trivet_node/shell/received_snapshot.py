@@ -57,7 +57,7 @@ class ReceivedSnapshot:
         except OSError as error:
             server.log.warning(f"Failed to replace {path.name} by the primary's snapshot: {error.strerror}")
             return
-        server.snapshots.saved(int(server.keyspace.now_ms), int(server.keyspace.dirty))
+        server.snapshots.saved(server.monotonic_ms, int(server.keyspace.now_ms), int(server.keyspace.dirty))
 
     def __enter__(self) -> "ReceivedSnapshot":
         return self

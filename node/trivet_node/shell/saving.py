@@ -192,7 +192,7 @@ class KeyspaceSaver:
     def _report(self, saving: Saving) -> None:
         """Record the progress for INFO."""
         saving.copied_bytes = saving.writer.snapshot.preserved_bytes() + saving.child.memory_bytes()
-        now_ms = self._server.stopwatch.clock.now_ms()
+        now_ms = self._server.stopwatch.clock.monotonic_ms()
         self._server.snapshots.child.report(saving.writer.keys_written, saving.copied_bytes, now_ms)
 
 

@@ -88,7 +88,7 @@ class SlotMigrations(SlotMigrationControl):
         with self._host.fail_after(config.repl_timeout):
             sock = await self._host.connect(target.host, target.port, self._tls.for_cluster(), config.bind_source_addr)
         async with Stream(self._host, sock) as stream:
-            export.connected(self._server.stopwatch.clock.now_ms())
+            export.connected(self._server.stopwatch.clock.monotonic_ms())
             while not export.is_over():
                 if export.state == WAITS_FOR_SNAPSHOT and not self._sends_keys:
                     await self._send_keys(export, stream)
@@ -132,7 +132,7 @@ class SlotMigrations(SlotMigrationControl):
         finally:
             writer.close()
             self._sends_keys = False
-        export.snapshot_sent(self._server.stopwatch.clock.now_ms())
+        export.snapshot_sent(self._server.stopwatch.clock.monotonic_ms())
 
     async def _send_requests(self, export: Export, stream: Stream, writer: SlotWriter) -> None:
         """Send the requests with the keys, and receive a line in reply to each. Raises OSError, also for an error."""
@@ -150,7 +150,7 @@ class SlotMigrations(SlotMigrationControl):
                 unanswered += 1
                 while unanswered >= _UNANSWERED_MAX:
                     unanswered -= await _receive(stream)
-            migration.acknowledged_ms = self._server.stopwatch.clock.now_ms()
+            migration.acknowledged_ms = self._server.stopwatch.clock.monotonic_ms()
             migration.copied_bytes = writer.preserved_bytes()
             migration.message = f"{written} of {count} keys sent"
             self._background.advanced()

@@ -5,7 +5,7 @@ from typing import Final, final
 from librt.time import time
 from mypy_extensions import i64
 
-from trivet_node.shell.clock import HostClock
+from trivet_node.shell.clock import MONOTONIC_START_MS, HostClock
 from trivet_wire.process.clock import monotonic_ms
 
 # A float: time() returns one.
@@ -22,4 +22,4 @@ class SystemClock(HostClock):
         return int(time() * _US_PER_S)
 
     def monotonic_ms(self) -> int:
-        return monotonic_ms()
+        return MONOTONIC_START_MS + monotonic_ms()

@@ -75,7 +75,7 @@ class EnginePeer:
         return self._send(client, line + b"\r\n")
 
     def _send(self, client: int, data: bytes) -> list[Reply]:
-        self.node.keyspace.now_ms = _now_ms()
+        self.node.server.set_time(_now_ms())
         try:
             self.node.engine.feed(self._connections[client].client, data)
         except AssertionError as failure:

@@ -62,7 +62,7 @@ def _parse_migration(
     if option(arguments[position]) != b"SLOTSRANGE":
         raise CommandError(errors.SYNTAX)
     ranges, position = _parse_ranges(state, arguments, position + 1)
-    migration = Migration("", ranges, state.myself.id, "", int(server.keyspace.now_ms))
+    migration = Migration("", ranges, state.myself.id, "", server.monotonic_ms)
     if migration.slots & ~state.myself.slots:
         raise CommandError(b"ERR Slots are not served by this node.")
     for export in server.slot_exports:
@@ -127,6 +127,7 @@ def _find_target(state: ClusterState, name: bytes) -> ClusterNode:
 def get_slot_migrations(server: Server, client: Client, arguments: list[bytes]) -> None:
     """CLUSTER GETSLOTMIGRATIONS. The latest migration comes first."""
     cluster_state(server)
+    unix_offset_ms = int(server.keyspace.now_ms) - server.monotonic_ms
     client.reply.array(len(server.slot_migrations))
     for migration in server.slot_migrations:
         nodes = [("target_node", migration.target_id), ("source_node", migration.source_id)]
@@ -137,9 +138,9 @@ def get_slot_migrations(server: Server, client: Client, arguments: list[bytes]) 
                 ("slot_ranges", migration.ranges_text()),
                 # A replica of the target does not know them.
                 *(nodes if migration.source_id else []),
-                ("create_time", migration.created_ms // MS_PER_S),
-                ("last_update_time", migration.updated_ms // MS_PER_S),
-                ("last_ack_time", migration.acknowledged_ms // MS_PER_S),
+                ("create_time", (migration.created_ms + unix_offset_ms) // MS_PER_S),
+                ("last_update_time", (migration.updated_ms + unix_offset_ms) // MS_PER_S),
+                ("last_ack_time", (migration.acknowledged_ms + unix_offset_ms) // MS_PER_S),
                 ("state", migration.state),
                 ("message", migration.message),
                 ("cow_size", migration.copied_bytes),
@@ -181,7 +182,7 @@ def sync_slots(server: Server, client: Client, arguments: list[bytes]) -> None:
     else:
         importing = imports.find(server, name)
         if importing is not None and importing.client is (None if client.flags & PRIMARY != 0 else client):
-            importing.migration.acknowledged_ms = int(server.keyspace.now_ms)
+            importing.migration.acknowledged_ms = server.monotonic_ms
             if step in (b"PART", b"KEYS", b"APPLY"):
                 _receive_keys(server, client, importing, arguments)
             else:
@@ -210,7 +211,7 @@ def _establish(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SYNCSLOTS ESTABLISH name source-id start end [start end ...]."""
     name, source_id = as_text(arguments[3]), as_text(arguments[4])
     ranges = _ranges(arguments[5:])
-    migration = Migration(name, ranges, "", "", int(server.keyspace.now_ms))
+    migration = Migration(name, ranges, "", "", server.monotonic_ms)
     if client.flags & PRIMARY == 0:
         state = cluster_state(server)
         migration.source_id, migration.target_id = source_id, state.myself.id

@@ -24,7 +24,7 @@ def list_(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 def kill(server: Server, client: Client, arguments: list[bytes]) -> None:
     """CLIENT KILL address, or CLIENT KILL filter value [filter value ...]."""
-    filters = KillFilter(server.users, int(server.keyspace.now_ms), arguments)
+    filters = KillFilter(server.users, server.monotonic_ms, arguments)
     close_clients(server, filters.select(server.clients, client_class, client), client)
 
 

@@ -59,7 +59,7 @@ def bgsave(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 def lastsave(server: Server, client: Client, arguments: list[bytes]) -> None:
     """LASTSAVE."""
-    client.reply.integer(server.snapshots.last_save_ms // MS_PER_S)
+    client.reply.integer(server.snapshots.last_save_unix_ms // MS_PER_S)
 
 
 COMMANDS: Final[tuple[Command, ...]] = (

@@ -8,7 +8,7 @@ def add_client(server: Server, address: str, local_address: str) -> Client:
     """Register a new connection and return its client."""
     server.last_client_id += 1
     keyspace = server.keyspace
-    client = Client(server.last_client_id, keyspace.database(0), address, local_address, int(keyspace.now_ms))
+    client = Client(server.last_client_id, keyspace.database(0), address, local_address, server.monotonic_ms)
     client.parser.bulk_max = server.config.proto_max_bulk_len
     reset_authentication(server, client)
     server.clients[client.id] = client
@@ -36,7 +36,7 @@ def remove_client(server: Server, client: Client) -> None:
     stop_tracking(server, client)
     leave_session(server, client)
     if client.wants_bookmarks:
-        server.bookmarks.lost_at_ms = int(server.keyspace.now_ms)
+        server.bookmarks.lost_at_ms = server.monotonic_ms
     server.bookmarks.forget(client)
     server.monitoring.remove_monitor(client)
     server.clients.pop(client.id, None)
@@ -95,7 +95,7 @@ def _remove_replication_link(server: Server, client: Client) -> None:
         if replica.needs_full_records():
             replication.old_replica_lost_ms = server.stopwatch.clock.monotonic_ms()
         if not replication.replicas.connected:
-            replication.no_replicas_since_ms = int(server.keyspace.now_ms)
+            replication.no_replicas_since_ms = server.monotonic_ms
     primary_link = replication.primary_link
     if client.flags & PRIMARY != 0 and primary_link is not None and primary_link.client is client:
         server.drivers.primary_link.link_lost()

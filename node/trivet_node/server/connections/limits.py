@@ -23,7 +23,7 @@ def connection_refusal(server: Server, host: str) -> bytes:
 def exceeds_output_limit(server: Server, client: Client) -> bool:
     """Return whether the client's output exceeds client-output-buffer-limit. If so, count and log it."""
     waiting_bytes = int(client.unsent_bytes) + len(client.reply)
-    exceeds = limits.exceeds_output_limit(server.config, client, waiting_bytes, int(server.keyspace.now_ms))
+    exceeds = limits.exceeds_output_limit(server.config, client, waiting_bytes, server.monotonic_ms)
     if exceeds:
         server.stats.output_buffer_limit_disconnections += 1
         server.log.warning(f"Client {client.id} at {client.address} is too slow for its replies: closed.")
@@ -61,9 +61,9 @@ def close_idle_clients(server: Server) -> None:
     """Close clients that are idle for too long, or that exceed the limit of their output or query buffer."""
     timeout_ms = server.config.timeout * MS_PER_S
     if timeout_ms != 0:
-        now_ms = int(server.stopwatch.clock.now_ms())
+        now_ms = server.stopwatch.clock.monotonic_ms()
         for client in server.clients.values():
-            if abs(now_ms - int(client.last_active_ms)) > timeout_ms and client.may_time_out():
+            if now_ms - int(client.last_active_ms) > timeout_ms and client.may_time_out():
                 server.log.write("verbose", "Closing idle client")
                 server.close_client(client, CLOSE_NOW)
     for client in server.memory.clients.active:

@@ -39,23 +39,23 @@ class PausedWait(Wait):
 
 
 def pause(server: Server, purpose: int, kind: int, until_ms: int) -> None:
-    """Start or extend the pause for a purpose; see clients/pause.py. `until_ms` is Unix time."""
+    """Start or extend the pause for a purpose; see clients/pause.py. `until_ms` is monotonic time."""
     previous_kind = server.pauses.kind
-    server.pauses.begin(purpose, kind, until_ms, int(server.keyspace.now_ms))
+    server.pauses.begin(purpose, kind, until_ms, server.monotonic_ms)
     _apply_change(server, previous_kind)
 
 
 def unpause(server: Server, purpose: int) -> None:
     """End the pause for a purpose. Do nothing if there is none."""
     previous_kind = server.pauses.kind
-    server.pauses.end(purpose, int(server.keyspace.now_ms))
+    server.pauses.end(purpose, server.monotonic_ms)
     _apply_change(server, previous_kind)
 
 
 def end_due_pauses(server: Server) -> None:
-    if not server.pauses.updated_ms <= server.keyspace.now_ms <= server.pauses.until_ms:
+    if server.monotonic_ms > server.pauses.until_ms:
         previous_kind = server.pauses.kind
-        server.pauses.update(int(server.keyspace.now_ms))
+        server.pauses.update(server.monotonic_ms)
         _apply_change(server, previous_kind)
 
 

@@ -74,7 +74,7 @@ def _may_be_replaced(server: Server) -> bool:
     if server.cluster is None:
         replication = server.replication
         # After a broken link or a promotion, a replica may be about to connect. It cannot while this node is busy.
-        alone_ms = int(server.keyspace.now_ms) - replication.no_replicas_since_ms
+        alone_ms = server.monotonic_ms - replication.no_replicas_since_ms
         has_replica = len(replication.replicas.connected) != 0 or alone_ms <= server.config.repl_timeout * MS_PER_S
         return server.role.is_primary and has_replica
     state = server.cluster.state

@@ -62,7 +62,7 @@ def begin(server: Server, torn_point: HistoryPoint | None = None) -> None:
     recovery.state = WAITS_FOR_REPLICAS
     if torn_point is not None:
         recovery.torn_id, recovery.torn_offset = torn_point.replication_id, torn_point.offset
-    recovery.counted_at_ms = int(server.keyspace.now_ms)
+    recovery.counted_at_ms = server.monotonic_ms
     server.replication.recovery = recovery
     server.log.notice(f"Waiting {wait_ms} ms for replicas, which may have newer data than this primary has loaded")
     pause.pause(server, BY_RECOVERY, DATA, NO_END_MS)
@@ -263,10 +263,10 @@ def refused(server: Server) -> None:
 
 
 def _count_time(server: Server, recovery: Recovery) -> None:
-    """A stall or a step of the clock counts as one slow tick at most, because no replica could connect in it."""
-    now_ms = int(server.keyspace.now_ms)
+    """A stall counts as one slow tick at most, because no replica could connect in it."""
+    now_ms = server.monotonic_ms
     gap_ms, recovery.counted_at_ms = now_ms - recovery.counted_at_ms, now_ms
-    passed_ms = min(max(0, gap_ms), max(_TICK_MAX_MS, MS_PER_S // server.config.hz))
+    passed_ms = min(gap_ms, max(_TICK_MAX_MS, MS_PER_S // server.config.hz))
     recovery.waited_ms += passed_ms
     recovery.unreached_ms += passed_ms
 

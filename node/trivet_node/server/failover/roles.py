@@ -101,7 +101,7 @@ def become_primary(server: Server, cause: Cause) -> None:
     accept_divergence(server)
     # The replicas reconnect at once, learn the new ID and continue at their offset.
     disconnect_replicas(server)
-    replication.no_replicas_since_ms = int(server.keyspace.now_ms)
+    replication.no_replicas_since_ms = server.monotonic_ms
     server.propagation.selected = -1
     if server.synchronous.in_sync.state is not State.OFF:
         # server/synchronous/driver.py decides when this node serves.
@@ -133,7 +133,7 @@ def resume_history(server: Server, point: HistoryPoint) -> None:
         history.branch_after_torn_write(own_id)
     replication.stream_database = min(point.database, server.config.database_count() - 1)
     replication.create_backlog(server.config.repl_backlog_size)
-    replication.no_replicas_since_ms = int(server.keyspace.now_ms)
+    replication.no_replicas_since_ms = server.monotonic_ms
     if server.role.is_replica:
         replication.can_resume = True
         replication.source = point.source
@@ -173,7 +173,7 @@ def _disconnect_primary(server: Server) -> None:
         return
     client = primary_link.client
     server.replication.stream_database = server.replication.selected_database()
-    server.role.mark_disconnected(int(server.keyspace.now_ms))
+    server.role.mark_disconnected(server.monotonic_ms)
     server.close_client(client, CLOSE_NOW)
 
 

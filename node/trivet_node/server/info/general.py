@@ -51,7 +51,7 @@ def server_info(server: Server) -> Fields:
     place = {"host_id": config.host_id, "availability_zone": config.availability_zone}
     fields += [(name, published_name(value)) for name, value in place.items() if value]
     if server.shutdown.is_waiting():
-        fields.append(("shutdown_in_milliseconds", str(server.shutdown.timeout_at_ms - now_ms)))
+        fields.append(("shutdown_in_milliseconds", str(server.shutdown.timeout_at_ms - server.monotonic_ms)))
     return fields + listener_fields(config.bind, config.port, config.unixsocket, config.tls_port)
 
 

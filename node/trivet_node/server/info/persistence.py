@@ -13,7 +13,7 @@ def persistence_info(server: Server) -> Fields:
     snapshots = server.snapshots
     child = snapshots.child
     aof = server.aof
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     return [
         ("loading", flag(_is_loading(server))),
         ("async_loading", flag(_is_loading_beside(server))),
@@ -25,7 +25,7 @@ def persistence_info(server: Server) -> Fields:
         ("current_save_keys_total", str(child.keys_total)),
         ("rdb_changes_since_last_save", str(snapshots.changes(int(server.keyspace.dirty)))),
         ("rdb_bgsave_in_progress", flag(_is_saving(server))),
-        ("rdb_last_save_time", str(snapshots.last_save_ms // MS_PER_S)),
+        ("rdb_last_save_time", str(snapshots.last_save_unix_ms // MS_PER_S)),
         ("rdb_last_bgsave_status", "ok" if snapshots.last_succeeded else "err"),
         ("rdb_last_bgsave_time_sec", str(snapshots.last_duration_s)),
         ("rdb_current_bgsave_time_sec", str(snapshots.running_s(now_ms))),

@@ -31,7 +31,7 @@ def replication_info(server: Server) -> list[tuple[str, str]]:
     if server.config.min_replicas_to_write and server.config.min_replicas_max_lag:
         fields.append(("min_slaves_good_slaves", str(count_good_replicas(server))))
     for index, replica in enumerate(replication.replicas.connected):
-        fields.append((f"slave{index}", _replica_text(replica, int(server.keyspace.now_ms))))
+        fields.append((f"slave{index}", _replica_text(replica, server.monotonic_ms)))
     fields += [
         ("master_failover_state", replication.failover.state_name()),
         ("master_replid", history.id.decode()),
@@ -74,7 +74,7 @@ def _replaced_fields(server: Server) -> list[tuple[str, str]]:
 
 
 def _primary_link_fields(server: Server, primary_link: PrimaryLinkState) -> list[tuple[str, str]]:
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     client = primary_link.client
     replication = server.replication
     fields = [

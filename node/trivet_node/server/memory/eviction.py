@@ -22,7 +22,6 @@ from trivet_node.keyspace.keyspace import Database
 from trivet_node.keyspace.listener import KeyspaceListener
 from trivet_node.keyspace.memory import NO_LIMIT, SLACK_BYTES
 from trivet_node.metrics import latency
-from trivet_node.metrics.clock import is_wait_over
 from trivet_node.server.checks import set_check
 from trivet_node.server.connections.notifications import EVICTED, notify
 from trivet_node.server.memory import client_eviction
@@ -75,8 +74,8 @@ def tick(server: Server) -> bool:
     memory = server.memory
     memory.clients.drop_idle()
     interval_ms = _MEASURE_UNLIMITED_MS if memory.maximum_bytes == 0 else _MEASURE_MS
-    if is_wait_over(memory.measure_at_ms, interval_ms, server.keyspace.now_ms):
-        memory.measure_at_ms = server.keyspace.now_ms + interval_ms
+    if not 0 < memory.measure_at_ms - server.monotonic_ms <= interval_ms:
+        memory.measure_at_ms = server.monotonic_ms + interval_ms
         measure(server)
     memory.peak_bytes = max(memory.peak_bytes, limited_bytes(server))
     if server.checks & CHECK_MEMORY == 0 or not _may_evict(server):
@@ -144,7 +143,7 @@ def _may_evict(server: Server) -> bool:
 def _release_other_memory(server: Server) -> None:
     """Stop counting what clients and scripts have released, and close the clients that exceed their own limit."""
     clients = server.memory.clients
-    clients.measure_holders(server.keyspace.now_ms)
+    clients.measure_holders(server.monotonic_ms)
     if clients.held_bytes != 0 and 0 < client_eviction.limit_bytes(server) < int(clients.held_bytes):
         client_eviction.evict_clients(server)
         clients.measure_active()

@@ -30,5 +30,5 @@ class MemoryState:
         self.script_bytes: i64 = 0
         self.script_count: i64 = 0
         self.peak_bytes: i64 = 0
-        # When clients and scripts must be measured next, in Unix milliseconds.
+        # When clients and scripts must be measured next, in monotonic milliseconds.
         self.measure_at_ms: i64 = 0

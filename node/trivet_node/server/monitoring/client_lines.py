@@ -44,7 +44,7 @@ def describe(server: Server, client: Client, arguments: list[bytes]) -> bytes:
 
     `arguments` are those of the client's present request, empty if there is none.
     """
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     wait = server.blocking.wait_of(client.id)
     argument_bytes = sum(len(argument) for argument in (arguments if wait is None else wait.arguments))
     unsent_bytes = int(client.unsent_bytes)

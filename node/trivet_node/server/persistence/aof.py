@@ -20,7 +20,6 @@ from typing import Final
 
 from trivet_node.keyspace.databases import new_staging_keyspace, replace_databases
 from trivet_node.metrics import latency
-from trivet_node.metrics.clock import is_wait_over
 from trivet_node.persistence import aof_marks
 from trivet_node.persistence.aof import (
     ALWAYS,
@@ -64,9 +63,9 @@ def _carry_out(server: Server, effects: list[AofEffect]) -> None:
         try:
             _perform(server, effect)
         except OSError as error:
-            _carry_out(server, aof.failed(effect, error.strerror or str(error), _now_ms(server)))
+            _carry_out(server, aof.failed(effect, error.strerror or str(error), server.monotonic_ms))
         else:
-            _carry_out(server, aof.done(effect, _now_ms(server), server.snapshots.in_progress))
+            _carry_out(server, aof.done(effect, server.monotonic_ms, server.snapshots.in_progress))
 
 
 def _perform(server: Server, effect: AofEffect) -> None:
@@ -105,7 +104,7 @@ def _perform(server: Server, effect: AofEffect) -> None:
 
 def flush(server: Server, at_once: bool = False) -> None:
     """Write the buffer, and sync it if the policy asks for that. See AofMachine.flush()."""
-    _carry_out(server, server.aof.flush(_now_ms(server), at_once))
+    _carry_out(server, server.aof.flush(server.monotonic_ms, at_once))
 
 
 def store(server: Server, on_disk: bool) -> bool:
@@ -144,14 +143,14 @@ def withdraw_point(server: Server) -> None:
 
 def sync_ended(server: Server, failure: str) -> None:
     """Record the end of a sync beside the event loop. `failure` is empty if it succeeded."""
-    _carry_out(server, server.aof.sync_ended(failure, _now_ms(server)))
+    _carry_out(server, server.aof.sync_ended(failure, server.monotonic_ms))
 
 
 def tick(server: Server) -> None:
     """Do what is due. This is called about ten times a second."""
     aof = server.aof
-    _carry_out(server, aof.tick(_now_ms(server), server.snapshots.in_progress))
-    if aof.is_rewrite_due(_now_ms(server)) and not must_postpone_rewrite(server):
+    _carry_out(server, aof.tick(server.monotonic_ms, server.snapshots.in_progress))
+    if aof.is_rewrite_due(server.monotonic_ms) and not must_postpone_rewrite(server):
         if not aof.is_rewrite_scheduled():
             server.log.notice(f"Starting automatic rewriting of AOF on {aof.growth()}% growth")
         start_rewrite(server)
@@ -159,11 +158,11 @@ def tick(server: Server) -> None:
 
 
 def _tend_history(server: Server) -> None:
-    aof, history, now_ms = server.aof, server.aof.history, _now_ms(server)
-    if history.generations and is_wait_over(history.next_limit_ms, MS_PER_S, now_ms):
+    aof, history, now_ms = server.aof, server.aof.history, server.monotonic_ms
+    if history.generations and now_ms >= history.next_limit_ms:
         history.next_limit_ms = now_ms + MS_PER_S
         server.drivers.aof.limit_generations()
-    if aof.is_timed and is_wait_over(history.next_alive_ms, ALIVE_EVERY_MS, now_ms):
+    if aof.is_timed and now_ms >= history.next_alive_ms:
         aof_history.record_state(server)
         record_alive(server)
 
@@ -172,7 +171,7 @@ def record_alive(server: Server) -> None:
     """Record that the file has all writes up to now, if it has. During a sync, that write could block the node."""
     aof = server.aof
     if aof.is_timed and aof.has_everything(False) and not aof.is_syncing:
-        aof.history.next_alive_ms = _now_ms(server) + ALIVE_EVERY_MS
+        aof.history.next_alive_ms = server.monotonic_ms + ALIVE_EVERY_MS
         aof.begin_times()
         server.drivers.aof.write_alive()
 
@@ -188,7 +187,7 @@ def must_postpone_rewrite(server: Server) -> bool:
 def start_rewrite(server: Server) -> bool:
     """Start a child that writes a new base file. Return whether it started."""
     flush_and_sync(server)
-    _carry_out(server, server.aof.start_rewrite(_now_ms(server)))
+    _carry_out(server, server.aof.start_rewrite(server.monotonic_ms))
     if server.aof.is_rewriting:
         server.reach(_REWRITE_STARTED)
     return server.aof.is_rewriting
@@ -196,7 +195,7 @@ def start_rewrite(server: Server) -> bool:
 
 def rewrite_ended(server: Server, succeeded: bool, size_bytes: int = 0, copied_bytes: int = 0) -> None:
     """Record the end of a rewrite. `size_bytes` is the size of the files, `copied_bytes` the memory that it needed."""
-    _carry_out(server, server.aof.rewrite_ended(succeeded, size_bytes, copied_bytes, _now_ms(server)))
+    _carry_out(server, server.aof.rewrite_ended(succeeded, size_bytes, copied_bytes, server.monotonic_ms))
     if succeeded:
         server.reach(_REWRITE_ENDED)
 
@@ -331,15 +330,11 @@ def finish(server: Server, is_forced: bool) -> bool:
 def continue_after_finish(server: Server) -> None:
     """Call this if the node does not end after finish()."""
     if not server.aof.is_timed:
-        aof_history.begin(server, aof_marks.START, _now_ms(server))
-
-
-def _now_ms(server: Server) -> int:
-    return int(server.keyspace.now_ms)
+        aof_history.begin(server, aof_marks.START, int(server.keyspace.now_ms))
 
 
 def flush_and_sync(server: Server) -> None:
-    _carry_out(server, server.aof.flush_and_sync(_now_ms(server)))
+    _carry_out(server, server.aof.flush_and_sync(server.monotonic_ms))
 
 
 def _sync(server: Server) -> None:

@@ -71,7 +71,7 @@ class AofLoader:
             )
         self._commands: AofReader | None = None
         # Blocking commands do not block in a transaction.
-        self._client: Client = Client(0, server.keyspace.database(0), "", "", int(server.keyspace.now_ms))
+        self._client: Client = Client(0, server.keyspace.database(0), "", "", server.monotonic_ms)
         self._client.flags = PRIMARY | IN_TRANSACTION
         # The commands since MULTI; None outside a transaction.
         self._queued: list[list[bytes]] | None = None

@@ -45,7 +45,7 @@ def stop_background_save(server: Server) -> None:
 
 def start_background_save(server: Server) -> bool:
     """BGSAVE: start a snapshot in the background. Return whether it started."""
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     # Record the start first: the shell may report the end before its start_background_save() returns.
     server.snapshots.started(now_ms, int(server.keyspace.dirty))
     started = server.drivers.snapshots.start_background_save()
@@ -56,7 +56,7 @@ def start_background_save(server: Server) -> bool:
 
 def background_save_ended(server: Server, succeeded: bool) -> None:
     """Record the result of a snapshot in the background."""
-    server.snapshots.ended(int(server.keyspace.now_ms), succeeded)
+    server.snapshots.ended(server.monotonic_ms, int(server.keyspace.now_ms), succeeded)
 
 
 def must_save_history(server: Server) -> bool:
@@ -75,7 +75,7 @@ def save_if_due(server: Server) -> None:
     snapshots = server.snapshots
     if snapshots.in_progress or server.aof.is_rewriting:
         return
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     if snapshots.scheduled or (must_save_history(server) and not snapshots.waits_after_failure(now_ms)):
         is_for_history = not snapshots.scheduled
         start_background_save(server)
@@ -90,5 +90,5 @@ def save_if_due(server: Server) -> None:
 def _save(server: Server) -> bool:
     succeeded = server.drivers.snapshots.save()
     if succeeded:
-        server.snapshots.saved(int(server.keyspace.now_ms), int(server.keyspace.dirty))
+        server.snapshots.saved(server.monotonic_ms, int(server.keyspace.now_ms), int(server.keyspace.dirty))
     return succeeded

@@ -108,7 +108,7 @@ def end_burst(server: Server) -> None:
 
 def tick(server: Server) -> None:
     replication = server.replication
-    if abs(int(server.keyspace.now_ms) - replication.digest_used_ms) > _DIGEST_KEPT_MS:
+    if server.monotonic_ms - replication.digest_used_ms > _DIGEST_KEPT_MS:
         replication.digest = None
     server.bookmarks.budget = _RENEWED_EACH_TICK
     if _is_stream_complete(server):
@@ -146,7 +146,7 @@ def step_down(server: Server) -> None:
     server.replication.digest = None
     server.bookmarks.incomplete_until = -1
     if server.role.is_primary and server.cluster is None and server.config.replication_mode == "sync":
-        server.bookmarks.stepped_down_at_ms = int(server.keyspace.now_ms)
+        server.bookmarks.stray_until_ms = server.monotonic_ms + _STRAY_MESSAGES_MS
     for client in server.clients.values():
         if client.takes_refusals and not _depends_on_primary(server, client):
             continue
@@ -169,7 +169,7 @@ def refuse_stray_message(server: Server, client: Client) -> None:
 
     The subscribers have continued at the new primary, and would never learn that they lack this message.
     """
-    is_recent = abs(int(server.keyspace.now_ms) - server.bookmarks.stepped_down_at_ms) < _STRAY_MESSAGES_MS
+    is_recent = server.monotonic_ms < server.bookmarks.stray_until_ms
     if is_recent and client.flags & PRIMARY == 0 and server.call_depth <= 1:
         raise CommandError(errors.READ_ONLY)
 
@@ -287,5 +287,5 @@ def _digest_since(server: Server, bookmark: _Bookmark, needs_keys: bool) -> Dige
         digest = Digest(offset, bookmark.database, needs_keys)
     if not digest.extend(backlog.since(digest.end + 1), server.propagated_commands):
         raise CommandError(_INVALID)
-    replication.digest, replication.digest_used_ms = digest, int(server.keyspace.now_ms)
+    replication.digest, replication.digest_used_ms = digest, server.monotonic_ms
     return digest

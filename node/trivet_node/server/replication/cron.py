@@ -1,7 +1,4 @@
-"""The periodic work of replication: pings, acknowledgements, timeouts. (Redis: replicationCron.)
-
-Here and elsewhere, `abs(now_ms - since_ms)` lets a timeout come even if the system clock was set back meanwhile.
-"""
+"""The periodic work of replication: pings, acknowledgements, timeouts. (Redis: replicationCron.)"""
 
 from typing import Final
 
@@ -26,7 +23,7 @@ _PERIOD_MS: Final = 1000
 def tick(server: Server) -> None:
     """Do the work that is due. It is called about ten times a second; most of the work is due once a second."""
     replication = server.replication
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     start_snapshot_if_needed(server)
     failover.check_progress(server)
     recovery.tick(server)
@@ -36,7 +33,7 @@ def tick(server: Server) -> None:
     link = replication.primary_link
     if link is not None and server.aof.synced_offset(replication.history.offset) > link.synced_offset:
         send_acknowledgement(server, link)
-    if not _is_due(replication.last_cron_ms, _PERIOD_MS, now_ms):
+    if now_ms - replication.last_cron_ms < _PERIOD_MS:
         return
     replication.last_cron_ms = now_ms
     if link is not None:
@@ -58,7 +55,7 @@ def _check_primary(server: Server, primary_link: PrimaryLinkState, now_ms: int) 
     client = primary_link.client
     if client is None:
         return
-    if abs(now_ms - int(client.last_active_ms)) > server.config.repl_timeout * MS_PER_S:
+    if now_ms - int(client.last_active_ms) > server.config.repl_timeout * MS_PER_S:
         server.log.warning("MASTER timeout: no data nor PING received...")
         server.close_client(client, CLOSE_NOW)
     else:
@@ -69,7 +66,7 @@ def _ping_replicas(server: Server, now_ms: int) -> None:
     replication = server.replication
     # CONFIG SET can change the period at any time.
     period_ms = server.config.repl_ping_replica_period * MS_PER_S
-    if _is_due(replication.last_ping_ms, period_ms, now_ms) and not _waits_for_replica(server):
+    if now_ms - replication.last_ping_ms >= period_ms and not _waits_for_replica(server):
         replication.last_ping_ms = now_ms
         feed_stream(server, encode_command([b"PING"]), has_write=False)
         _record_point(server)
@@ -79,11 +76,6 @@ def _record_point(server: Server) -> None:
     """Record the point of the history in the append-only file, although no write follows."""
     aof.record_point(server)
     aof.flush(server)
-
-
-def _is_due(last_ms: int, period_ms: int, now_ms: int) -> bool:
-    """Return whether a period has passed since `last_ms`, or the system clock was set back."""
-    return not 0 <= now_ms - last_ms < period_ms
 
 
 def _waits_for_replica(server: Server) -> bool:
@@ -107,7 +99,7 @@ def _check_replicas(server: Server, now_ms: int) -> None:
 
 def _has_timed_out(server: Server, replica: Replica, now_ms: int) -> bool:
     """Return whether a replica has sent nothing for repl-timeout. While it loads a snapshot, it sends empty lines."""
-    silent_ms = min(abs(now_ms - replica.acknowledged_ms), abs(now_ms - int(replica.client.last_active_ms)))
+    silent_ms = now_ms - max(replica.acknowledged_ms, int(replica.client.last_active_ms))
     is_sending = replica.state == ONLINE or replica.must_acknowledge_snapshot
     return is_sending and not replica.uses_sync and silent_ms > server.config.repl_timeout * MS_PER_S
 
@@ -118,9 +110,9 @@ def _free_unused_backlog(server: Server, now_ms: int) -> None:
     ttl_s = server.config.repl_backlog_ttl
     if server.role.is_replica or replication.replicas.connected or server.held_replies.is_on:
         return
-    if replication.backlog is None or ttl_s == 0 or abs(now_ms - replication.no_replicas_since_ms) <= ttl_s * MS_PER_S:
+    if replication.backlog is None or ttl_s == 0 or now_ms - replication.no_replicas_since_ms <= ttl_s * MS_PER_S:
         return
-    if server.bookmarks.clients or abs(now_ms - server.bookmarks.lost_at_ms) <= ttl_s * MS_PER_S:
+    if server.bookmarks.clients or now_ms - server.bookmarks.lost_at_ms <= ttl_s * MS_PER_S:
         return
     # Writes are no longer counted, so no replica may continue this history.
     replication.history.start_new(new_replication_id(server.random))

@@ -117,7 +117,7 @@ def link_lost(server: Server) -> None:
         return
     client = primary_link.client
     server.replication.stream_database = server.replication.selected_database()
-    server.role.mark_disconnected(int(server.keyspace.now_ms))
+    server.role.mark_disconnected(server.monotonic_ms)
     if client is not None and client.flags & IN_TRANSACTION != 0:
         client.flags &= ~IN_TRANSACTION
         client.drop_queued()

@@ -109,7 +109,7 @@ def snapshot_sent(server: Server, replica: Replica) -> None:
         server.close_client(replica.client, CLOSE_AFTER_REPLY)
         return
     server.reach(_SNAPSHOT_SENT)
-    server.replication.replicas.mark_online(replica, int(server.keyspace.now_ms))
+    server.replication.replicas.mark_online(replica, server.monotonic_ms)
     for part in replica.held:
         replica.client.reply.raw(part)
     replica.held = []
@@ -125,14 +125,14 @@ def streamed_snapshot_sent(server: Server, replica: Replica) -> None:
     """
     if replica.wants_stream:
         replica.must_acknowledge_snapshot = True
-        replica.acknowledged_ms = int(server.keyspace.now_ms)
+        replica.acknowledged_ms = server.monotonic_ms
     else:
         snapshot_sent(server, replica)
 
 
 def replica_acknowledged(server: Server, replica: Replica, offset: int) -> None:
     """Note that a replica has applied the stream up to `offset`. Unblock the clients whose WAIT that completes."""
-    replica.acknowledge(offset, int(server.keyspace.now_ms))
+    replica.acknowledge(offset, server.monotonic_ms)
     if replica.must_acknowledge_snapshot:
         replica.must_acknowledge_snapshot = False
         snapshot_sent(server, replica)
@@ -188,7 +188,7 @@ def _may_wait_for_more(server: Server, waiting: list[Replica]) -> bool:
     config = server.config
     if not can_stream_snapshot(server) or 0 < config.repl_diskless_sync_max_replicas <= len(waiting):
         return False
-    return abs(int(server.keyspace.now_ms) - waiting[0].asked_ms) < config.repl_diskless_sync_delay * MS_PER_S
+    return server.monotonic_ms - waiting[0].asked_ms < config.repl_diskless_sync_delay * MS_PER_S
 
 
 def _can_resync_partially(server: Server, replica: Replica, replication_id: bytes, next_offset: int) -> bool:
@@ -219,7 +219,7 @@ def _send_backlog(server: Server, replica: Replica, next_offset: int) -> None:
     client = replica.client
     client.flags |= REPLICA
     replication.history.is_shared = True
-    replica.acknowledged_ms = int(server.keyspace.now_ms)
+    replica.acknowledged_ms = server.monotonic_ms
     replication.replicas.add(replica, ONLINE)
     client.reply.raw(b"+CONTINUE %s\r\n" % replication.history.id if replica.supports_psync2 else b"+CONTINUE\r\n")
     client.reply.raw(missing)
@@ -239,7 +239,7 @@ def _start_full_sync(server: Server, replica: Replica) -> None:
     server.stats.full_syncs += 1
     server.log.notice(f"Full resync requested by replica {replica.name()}")
     replica.client.flags |= REPLICA
-    replica.asked_ms = int(server.keyspace.now_ms)
+    replica.asked_ms = server.monotonic_ms
     # A snapshot that has begun earlier may lack writes that this replica has acknowledged as a member.
     others = [] if server.held_replies.is_on else replication.replicas.in_state(SNAPSHOT_UNDER_WAY)
     # Only a replica that wants the stream has the writes since the snapshot began.

@@ -65,7 +65,7 @@ def is_ready(server: Server, client: Client, live: "LiveIndex", arguments: list[
     if may_block(server):
         wait = _block(server, client, live.entry.name, arguments)
         if timeout_ms != 0 and wait.timeout_at_ms == FOREVER:
-            server.blocking.set_timeout(wait, int(server.keyspace.now_ms) + timeout_ms)
+            server.blocking.set_timeout(wait, server.monotonic_ms + timeout_ms)
         return False
     clock = server.stopwatch.clock
     begin_ms = clock.monotonic_ms()

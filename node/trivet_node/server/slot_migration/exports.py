@@ -50,7 +50,7 @@ def resume(server: Server, state: ClusterState) -> None:
 
     tick() asks the targets of the offers for the outcome.
     """
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     fencing.doubt_all(server, state)
     offers = state.table.offers
     for export in server.slot_exports:
@@ -86,7 +86,7 @@ def next_request(server: Server, export: Export) -> bytes:
     # A replica may have newer data, which it would delete if the slots left now.
     may_lack_writes = server.cluster is not None and server.cluster.state.must_keep_replicas()
     may_pause = not may_lack_writes and not server.debug.prevents_slot_pause
-    request = export.next_request(int(server.keyspace.now_ms), may_pause)
+    request = export.next_request(server.monotonic_ms, may_pause)
     _apply_changes(server)
     if export.state == REPLICATING:
         server.reach(_KEYS_SENT)
@@ -114,7 +114,7 @@ def handle_reply(server: Server, export: Export, reply: bytes) -> bool:
     if export not in server.slot_exports and not export.is_over():
         # An inquiry has replaced it.
         return False
-    export.handle_reply(reply, int(server.keyspace.now_ms))
+    export.handle_reply(reply, server.monotonic_ms)
     has_moved = export.state == SUCCESS and export in server.slot_exports
     if has_moved and machine is not None:
         server.reach(_CLAIM_REPORTED)
@@ -128,7 +128,7 @@ def handle_reply(server: Server, export: Export, reply: bytes) -> bool:
 
 def snapshot_started(server: Server, export: Export) -> None:
     """Record all writes from now on. Call this when the snapshot of the keys is taken."""
-    export.snapshot_started(int(server.keyspace.now_ms))
+    export.snapshot_started(server.monotonic_ms)
     server.reach(_SNAPSHOT_TAKEN)
     # The recorded stream must begin with SELECT.
     server.propagation.selected = -1
@@ -138,17 +138,17 @@ def connection_lost(server: Server, export: Export, reason: str) -> None:
     """Handle the end of the connection to the target."""
     if server.key_discard is not None and server.key_discard.export is export:
         fencing.end(server)
-    export.connection_lost(reason, int(server.keyspace.now_ms))
+    export.connection_lost(reason, server.monotonic_ms)
     _apply_changes(server)
 
 
 def cancel(server: Server) -> int:
     """CLUSTER CANCELSLOTMIGRATIONS. Return how many exports were cancelled."""
-    count = len([export for export in server.slot_exports if export.cancel(int(server.keyspace.now_ms))])
+    count = len([export for export in server.slot_exports if export.cancel(server.monotonic_ms)])
     machine = server.cluster
     for export in server.slot_exports:
         if export.is_inquiry and machine is not None and export.migration.target_id not in machine.state.nodes:
-            export.fail("Cancelled after CLUSTER FORGET of the target", int(server.keyspace.now_ms))
+            export.fail("Cancelled after CLUSTER FORGET of the target", server.monotonic_ms)
             count += 1
     _apply_changes(server)
     return count
@@ -158,14 +158,14 @@ def end_for_failover(server: Server) -> bool:
     """End all exports, because a replica takes over. Return False if a target may be claiming its slots just now."""
     for export in server.slot_exports:
         if export.state != GRANTED:
-            export.fail("A replica of this node takes over", int(server.keyspace.now_ms))
+            export.fail("A replica of this node takes over", server.monotonic_ms)
     _apply_changes(server)
     return len(server.slot_exports) == 0
 
 
 def tick(server: Server, state: ClusterState) -> bool:
     """Do what is due for all exports. Return whether the owner of slots may have changed."""
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     changed = False
     for export in server.slot_exports:
         if export.state == GRANTED and (export.is_inquiry or state.table.ledger):
@@ -182,7 +182,7 @@ def tick(server: Server, state: ClusterState) -> bool:
 def _check(server: Server, export: Export) -> None:
     """End an export that cannot succeed any more."""
     machine = server.cluster
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     if export.state == GRANTED or machine is None:
         return
     limit = server.config.client_output_buffer_limit.replica.hard_bytes
@@ -194,18 +194,18 @@ def _check(server: Server, export: Export) -> None:
         export.fail(f"{export.stream.changed_all.upper()} has changed the keys of all slots", now_ms)
     elif limit and export.stream.waiting_bytes > limit:
         export.fail("The target is too slow for the writes to the slots", now_ms)
-    elif abs(now_ms - export.migration.acknowledged_ms) > server.config.repl_timeout * MS_PER_S:
+    elif now_ms - export.migration.acknowledged_ms > server.config.repl_timeout * MS_PER_S:
         export.fail("The target does not answer", now_ms)
 
 
 def _inquire(server: Server, export: Export, state: ClusterState) -> None:
     """Ask the present primary of the target's shard whether it has the slots. Nobody else can know that."""
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     if server.role.is_replica:
         export.fail("This node has become a replica. Its primary finds out who has the slots", now_ms)
         return
     target = slot_migration.present_target(state, export.migration)
-    if target is None or 0 <= now_ms - export.granted_ms < _INQUIRY_MS:
+    if target is None or now_ms - export.granted_ms < _INQUIRY_MS:
         return
     server.drivers.slot_migration.stop(export)
     export.migration.target_id = target.id
@@ -225,7 +225,7 @@ def _find_outcome(server: Server, export: Export, state: ClusterState, now_ms: i
         migration.change_state(SUCCESS, now_ms)
         return False
     if export.asked_ms == NEVER:
-        if 0 <= now_ms - export.granted_ms < DOUBT_MS and not slot_migration.has_ended(state, migration):
+        if now_ms - export.granted_ms < DOUBT_MS and not slot_migration.has_ended(state, migration):
             return False
         export.asked_ms = state.now_ms
         slot_migration.ask_about_claim(state)
@@ -277,7 +277,7 @@ def _log_end(server: Server, export: Export) -> None:
     level = "notice"
     detail = f": {migration.message}" if migration.message else ""
     if migration.state == SUCCESS:
-        detail = f", clients waited for {int(server.keyspace.now_ms) - export.paused_ms} ms"
+        detail = f", clients waited for {server.monotonic_ms - export.paused_ms} ms"
     elif migration.state == FAILED:
         level = "warning"
     server.log.write(level, f"Slot migration {migration.name} of {migration.ranges_text()}: {migration.state}{detail}")

@@ -62,9 +62,9 @@ def doubt_all(server: Server, state: ClusterState) -> None:
 def tick(server: Server, state: ClusterState) -> None:
     """Connect to the target of keys that are in doubt."""
     moves = state.key_moves
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     if server.key_discard is not None:
-        if 0 <= now_ms - server.key_discard.export.granted_ms < _DISCARD_MS:
+        if now_ms - server.key_discard.export.granted_ms < _DISCARD_MS:
             return
         end(server)
     if not moves.doubted:
@@ -130,7 +130,7 @@ def end(server: Server) -> None:
     """Close the connection on which this node asks to discard keys."""
     sent, server.key_discard = server.key_discard, None
     if sent is not None:
-        sent.export.migration.change_state(SUCCESS, int(server.keyspace.now_ms))
+        sent.export.migration.change_state(SUCCESS, server.monotonic_ms)
         server.drivers.slot_migration.stop(sent.export)
 
 

@@ -64,7 +64,7 @@ def find(server: Server, name: str) -> Import | None:
 
 def establish(server: Server, client: Client, migration: Migration) -> None:
     """Start to import slots. `client` is the source, or this node's primary, which imports the slots."""
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     is_tracked = client.flags & PRIMARY != 0
     for other in [each for each in server.slot_imports if each.migration.slots & migration.slots]:
         _end(server, other, "Another migration of the same slots has begun")
@@ -145,7 +145,7 @@ def check_memory(server: Server, importing: Import) -> None:
         raise CommandError(importing.refusal)
     if importing.client is None or (importing.staged.size() == 0 and not importing.parts):
         return
-    server.memory.clients.measure_holders(server.keyspace.now_ms)
+    server.memory.clients.measure_holders(server.monotonic_ms)
     room = int(eviction.free_bytes(server))
     if server.config.maxmemory_policy.startswith("allkeys-"):
         room += int(server.keyspace.memory.data_bytes)
@@ -158,7 +158,7 @@ def check_memory(server: Server, importing: Import) -> None:
 def synchronize(server: Server, client: Client, importing: Import) -> None:
     """Reply when the replicas have all keys and writes that have arrived so far. Raises CommandError."""
     if importing.migration.state == RECEIVES_SNAPSHOT:
-        importing.migration.change_state(WAITS_FOR_PAUSE, int(server.keyspace.now_ms))
+        importing.migration.change_state(WAITS_FOR_PAUSE, server.monotonic_ms)
     importing.synced_offset = server.replication.history.offset
     # The writes that follow are few, so that claim() can write them fast.
     _write_keys(server)
@@ -186,7 +186,7 @@ def _reply_when_replicated(server: Server, client: Client, offset: int) -> None:
         return
     replicas = server.replication.replicas
     wanted = len(replicas.in_state(ONLINE))
-    wait = ReplicaWait(client, int(server.keyspace.now_ms) + _REPLICA_WAIT_MS, replicas, offset, wanted)
+    wait = ReplicaWait(client, server.monotonic_ms + _REPLICA_WAIT_MS, replicas, offset, wanted)
     if wait.count() >= wanted:
         client.reply.ok()
         return
@@ -196,7 +196,7 @@ def _reply_when_replicated(server: Server, client: Client, offset: int) -> None:
 
 def prepare(server: Server, importing: Import, state: ClusterState) -> int:
     """Return the epoch that this node reserves to claim the slots. Raises CommandError if the replicas lag."""
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     replicas = server.replication.replicas
     synced = replicas.count_acknowledged(importing.synced_offset) if importing.synced_offset != NEVER else 0
     if synced < len(replicas.in_state(ONLINE)):
@@ -212,8 +212,8 @@ def claim(server: Server, importing: Import, state: ClusterState) -> None:
 
     Raises CommandError if that is too late or not possible; then this node will not claim them later either.
     """
-    now_ms = int(server.keyspace.now_ms)
-    if not importing.claim_until_ms - CLAIM_MS <= now_ms <= importing.claim_until_ms:
+    now_ms = server.monotonic_ms
+    if now_ms > importing.claim_until_ms:
         raise CommandError(b"TRYAGAIN The permission to claim the slots came too late")
     if any(export.state == GRANTED and export.epoch <= importing.epoch for export in server.slot_exports):
         # With the epoch of this claim, this node would also claim those slots again.
@@ -326,7 +326,7 @@ def end_outside_cluster(server: Server) -> bool:
 
 def tick(server: Server, state: ClusterState | None) -> None:
     """End the imports whose source is gone. Extend the time for a claim while the reply to PREPARE is held."""
-    now_ms = int(server.keyspace.now_ms)
+    now_ms = server.monotonic_ms
     for importing in list(server.slot_imports):
         migration = importing.migration
         source = None if state is None else state.nodes.get(migration.source_id)
@@ -336,7 +336,7 @@ def tick(server: Server, state: ClusterState | None) -> None:
                 _end(server, importing, "The primary has changed")
         elif importing.client.id not in server.clients:
             _end(server, importing, "The connection to the source is lost")
-        elif abs(now_ms - migration.acknowledged_ms) > server.config.repl_timeout * MS_PER_S:
+        elif now_ms - migration.acknowledged_ms > server.config.repl_timeout * MS_PER_S:
             _end(server, importing, "The source is silent")
         elif source is None or migration.slots & ~source.slots:
             _end(server, importing, "The source no longer owns the slots")
@@ -369,7 +369,7 @@ def _end(server: Server, importing: Import, reason: str) -> None:
 
 
 def _remove(server: Server, importing: Import, state: str, message: str) -> None:
-    importing.migration.change_state(state, int(server.keyspace.now_ms), message)
+    importing.migration.change_state(state, server.monotonic_ms, message)
     server.slot_imports = [other for other in server.slot_imports if other is not importing]
 
 

@@ -79,7 +79,7 @@ class Shards:
         for _ in range(6):
             self.bus.announce()
             for node in self.living():
-                node.now_ms += 1
+                node.advance(1)
                 output.prepare(node.server)
                 cluster.continue_slot_migrations(node.server)
         self.bus.deliver()

@@ -202,14 +202,15 @@ def test_a_replica_drops_the_moved_keys_when_it_is_promoted(bus: Bus, has_link: 
 
 @pytest.mark.long(but_every=4)
 @pytest.mark.parametrize("steps", range(STEPS))
-def test_a_migration_goes_on_after_the_clock_was_set_back(bus: Bus, steps: int) -> None:
+@pytest.mark.parametrize("step_ms", [-3_600_000, 3_600_000])
+def test_a_migration_succeeds_although_the_clock_is_set(bus: Bus, steps: int, step_ms: int) -> None:
     source, target, _ = bus.nodes
     transfer = start(bus, steps)
     for node in (source, target):
-        node.tick(100)
-        node.tick(-3_600_000)
+        node.step_clock(step_ms)
+        node.tick()
     for _ in range(100):
         transfer.finish()
         bus.run(100)
-    assert check_one_owner(bus) is (target if state_of(source) == "success" else source)
+    assert check_one_owner(bus) is target
     assert not source.server.slot_exports

@@ -82,7 +82,7 @@ def test_other_databases_and_other_types_do_not_serve() -> None:
 def test_clients_that_disconnect_or_time_out_stop_waiting() -> None:
     node = TestNode()
     gone = wait(node, b"a")
-    late = wait(node, b"a", timeout_at_ms=int(node.keyspace.now_ms) + 10)
+    late = wait(node, b"a", timeout_at_ms=node.server.monotonic_ms + 10)
     node.disconnect(gone)
     node.tick(10)
     assert late.read_bytes() == b"$-1\r\n"

@@ -61,7 +61,7 @@ def test_a_pause_ends_without_a_tick() -> None:
     node = TestNode()
     client = node.connect()
     client.run(f"CLIENT PAUSE {_PAUSE_MS}")
-    node.keyspace.now_ms += _PAUSE_MS + 1
+    node.advance(_PAUSE_MS + 1)
     assert client.run("SET k 1") == b"OK"
     assert node.server.checks == 0
 

@@ -27,7 +27,6 @@ from trivet_node.server.synchronous.machine.held_replies import HELD_MAX_BYTES
 from trivet_node.shell.reactor import Reactor
 from trivet_wire.host.sockets import BROKEN, READABLE, set_reset_on_close
 from trivet_wire.process import linux
-from trivet_wire.process.clock import monotonic_ms
 from trivet_wire.process.host import SystemHost
 from trivet_wire.process.listeners import open_tcp
 from trivet_wire.replies import encode_command
@@ -420,6 +419,7 @@ def test_a_node_that_was_stopped_during_a_script_does_not_acknowledge_earlier_wr
     cluster_node = TestClusterNode()
     cluster_node.assign_slots(ALL_SLOTS - 1, 1)
     server = cluster_node.server
+    monotonic_ms = server.stopwatch.clock.monotonic_ms
     sent = burst_with_endless_script(cluster_node, lambda: handle_event(server, Tick(), monotonic_ms(), is_busy=True))
     assert holds_writes(server)
     assert [b"SET" in each for each in sent] == [True, True]

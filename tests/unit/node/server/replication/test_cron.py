@@ -35,7 +35,9 @@ def test_a_shorter_period_applies_at_once() -> None:
 
 
 def test_pings_continue_when_the_system_clock_was_set_back() -> None:
-    assert pings(pinging_primary(10), -_HOUR_MS)
+    primary = pinging_primary(10)
+    primary.step_clock(-_HOUR_MS)
+    assert pings(primary, 10 * _SECOND_MS)
 
 
 def test_a_new_replica_gets_its_first_ping_after_a_whole_period() -> None:

@@ -132,11 +132,12 @@ def test_a_stall_or_a_step_of_the_clock_keeps_the_wait_for_newer_data(step_ms: i
     """The replica's request can be the first thing that the primary handles afterwards, before any tick."""
     replica, snapshot = crashed_pair()
     primary = restarted(snapshot)
-    if is_before_the_offer:
-        primary.server.set_time(primary.server.keyspace.now_ms + step_ms)
+    move = primary.advance if step_ms > 0 else primary.step_clock
+    move(step_ms if is_before_the_offer else 0)
     with pytest.raises(HandshakeError, match="NOMASTERLINK"):
         ReplicationLink(replica, primary)
-    primary.tick(1 if is_before_the_offer else step_ms)
+    move(0 if is_before_the_offer else step_ms)
+    primary.tick(1)
     run_for(primary, 4600)
     assert primary.replication_info("role") == "slave"
     run_for(primary, 400)

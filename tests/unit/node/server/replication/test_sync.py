@@ -266,15 +266,17 @@ def test_a_silent_link_times_out_on_both_sides() -> None:
     assert link.on_replica.flags & CLOSE_NOW
 
 
-def test_a_silent_link_times_out_although_the_clock_was_set_back() -> None:
+@pytest.mark.parametrize("step_ms", [-3_600_000, 3_600_000])
+def test_a_silent_link_times_out_neither_sooner_nor_later_if_the_clock_is_set(step_ms: int) -> None:
     primary, replica = ReplicationNode("p", repl_timeout=10), ReplicationNode("r", repl_timeout=10)
     link = synchronized(replica, primary)
     assert link.on_replica is not None
     for node in (primary, replica):
-        node.tick(-5_000)
+        node.step_clock(step_ms)
+        node.tick(9_000)
     assert (link.on_primary.flags | link.on_replica.flags) & CLOSE_NOW == 0
     for node in (primary, replica):
-        node.tick(-3_600_000)
+        node.tick(2_000)
     assert link.on_primary.flags & link.on_replica.flags & CLOSE_NOW
 
 

@@ -1,7 +1,7 @@
 """The real clocks. While the owner mocks the time of day, as with freezegun, the servers take it from there.
 
 The owner can move or stop that clock at any moment. A node looks at it only when its turn begins, and learns then by
-how much it has jumped, or for how long it has stood still. So keys expire, and no link times out.
+how much it has jumped. So keys expire, and no link times out.
 """
 
 import contextlib
@@ -17,15 +17,13 @@ from trivet_deploy.servers.simulated_host.clock import MachineClock
 from trivet_deploy.servers.simulated_host.scheduler import Scheduler, Timer
 from trivet_deploy.testing.in_process.embedded.messages import ANSWER, DONT_WAIT, QUESTION, Reading, receive_exactly
 from trivet_deploy.testing.in_process.embedded.originals import DAY_STEP_US, monotonic_us
-from trivet_node.server.connections.clock import follow_jump, follow_standstill
+from trivet_node.server.connections.clock import follow_jump
 from trivet_node.server.state import Server
 from trivet_wire.process.portable import is_readable, monotonic_ns
 from trivet_wire.units import US_PER_MS, US_PER_S
 
 # The system cannot wait for so short a time, so calls happen up to this much early.
 _EARLY_US: Final = 200
-# While the clock stands still, a node is told of the time that has passed in steps of at least this size.
-_STEP_US: Final = 10_000
 # After so much long work, a clock that stands still runs for that command. Otherwise no script would count as slow.
 _LONG_WORK_US: Final = 100_000
 # A reading of the time of day that is off by no more than this is no jump.
@@ -204,11 +202,6 @@ class RealClock(MachineClock):
         self._server, self._working_since_us, now_us = server, None, monotonic_us()
         stopped_us = OWNER_CLOCK.stopped_us
         if stopped_us is not None and stopped_us == self._stopped_us:
-            passed_us = now_us + self._lead_us - stopped_us
-            if passed_us >= _STEP_US:
-                self._lead_us -= passed_us
-                if server is not None:
-                    follow_standstill(server, passed_us // US_PER_MS)
             return
         if stopped_us is None and self._stopped_us is None and self._lead_us == OWNER_CLOCK.lead_us:
             return
