@@ -336,6 +336,7 @@ def benchmarks(run: Run) -> None:
     run.step("the proxy", *bench, "--proxy", "--quick")
     run.step("failovers behind the proxy", *bench, "--proxy", "--only=failover")
     run.step("large clusters", *bench, "--large", "--nodes=6,100", *(peer for peer in peers if "valkey" in peer))
+    run.step("elections", COMPILED / "bin/python", "-m", "tests.elections", "trivet", *filter(None, newer))
     run.step("a client to compare with", COMPILED / "bin/pip", "install", "--quiet", "valkey-glide")
     run.step("clients", *bench, "--clients", "--rounds=3", *(peer for peer in peers if "valkey" in peer))
     run.step("embedded servers", BIN / "trivet", "bench", "--embedded")

@@ -3,12 +3,12 @@
 Only a replica that trivet_wire/promotion.py permits becomes a candidate.
 It first waits until the other nodes know of the failure. It waits longer if other replicas have more data.
 Then it requests votes in a new epoch. A primary votes once in an epoch, and once within the node timeout for replicas
-of the same primary. With a majority the replica becomes the primary in that epoch. Without one it tries again after a
-random delay, so that two replicas do not split the votes again.
+of the same primary. With a majority the replica becomes the primary in that epoch. Without one it tries again.
+If other replicas may stand at the same time, each adds a random delay, so that they do not split the votes.
 
 With synchronous replication, the replica asks the sentinels for the record instead (server/synchronous/).
 `cluster-replica-no-failover yes` leaves failovers to sentinels. (Redis Cluster specification, "Replica election and
-promotion". Redis waits 500 ms to 1 s, and four node timeouts before the next attempt; here the node timeout sets both.)
+promotion". Redis always waits 500 ms to 1 s, and four node timeouts before the next attempt.)
 """
 
 from typing import Final
@@ -24,6 +24,8 @@ from trivet_node.cluster.state import SAVE, SAVE_DURABLY, Candidacy, ClusterStat
 from trivet_wire.host.steps import declare_step
 from trivet_wire.promotion import Copy, Wait, describe_copy, promotion_delay_ms
 
+# The voters get FAIL at about the same time as the candidate. One that has not read it yet would refuse its vote.
+_NEWS_MS: Final = 50
 _DELAY_MAX_MS: Final = 500
 _DELAY_DIVISOR: Final = 8
 _FORCED: Final = b"forced"
@@ -138,12 +140,19 @@ def _schedule_request(state: ClusterState) -> None:
     """Set the time of the next vote request."""
     candidacy = state.candidacy
     unit_ms = min(_DELAY_MAX_MS, state.options.node_timeout_ms // _DELAY_DIVISOR)
+    spread_ms = state.random.randint(0, unit_ms) if _has_rival(state) else 0
     # A manual failover whose primary has failed is none: another replica may have more data.
-    delay_ms = 0 if candidacy.forced else unit_ms + state.random.randint(0, unit_ms) + 2 * unit_ms * rank(state)
+    delay_ms = 0 if candidacy.forced else min(_NEWS_MS, unit_ms) + spread_ms + 2 * unit_ms * rank(state)
     candidacy.request_at_ms = state.now_ms + delay_ms
     candidacy.timeout_at_ms = NEVER
     state.log("notice", f"Election scheduled: requesting votes in {delay_ms} ms (replica rank {rank(state)})")
     _record(state, timeline.SCHEDULED, f"delay {delay_ms} ms, rank {rank(state)}, offset {state.myself.offset}")
+
+
+def _has_rival(state: ClusterState) -> bool:
+    """Return whether another replica may request votes in the same epoch, because its primary is silent too."""
+    primaries = [state.primary_of(node) for node in state.other_nodes()]
+    return any(each is not None and (each.is_failing() or each.ping_sent_ms != NEVER) for each in primaries)
 
 
 def _record(state: ClusterState, event: str, detail: str) -> None:

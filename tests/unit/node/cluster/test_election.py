@@ -1,12 +1,14 @@
 """Elections by votes of the primaries: which replicas ask for votes, and which of them get one."""
 
+from functools import partial
+
 import pytest
 
 from tests.support.cluster_machines import NODE_TIMEOUT_MS, MachineCluster, MachineNode
 from trivet_node.cluster import administration, messages
 from trivet_node.cluster.effects import Received, SaveConfig, Send
 from trivet_node.cluster.messages import decode_message
-from trivet_node.cluster.nodes import FAIL
+from trivet_node.cluster.nodes import FAIL, NEVER
 from trivet_node.cluster.options import IN_SYNC
 from trivet_wire.requests import RequestParser
 
@@ -51,6 +53,26 @@ def test_a_replica_of_a_failed_primary_is_elected() -> None:
     took_ms = cluster.run_until(lambda: cluster.all_healthy(dead) and replica.is_serving, 10_000)
     assert took_ms <= 2 * NODE_TIMEOUT_MS
     assert replica.state.myself.config_epoch > before
+
+
+def delay_ms(cluster: MachineCluster, replica: MachineNode) -> int:
+    """Return how long after its primary's FAIL a replica plans to ask for votes."""
+    state = replica.state
+    cluster.run_until(lambda: state.candidacy.request_at_ms != NEVER, 10_000)
+    return state.candidacy.request_at_ms - state.primary_of(state.myself).failed_since_ms
+
+
+@pytest.mark.long(but_first=1)
+@pytest.mark.parametrize(("shards", "replicas", "dead"), [(3, 1, 1), (3, 2, 1), (5, 1, 2)])
+def test_only_a_replica_with_a_rival_waits_for_a_random_time(shards: int, replicas: int, dead: int) -> None:
+    delays_ms = set()
+    for seed in range(4):
+        cluster = MachineCluster(shards, replicas, no_failover=False, seed=seed)
+        for node in cluster.nodes[:dead]:
+            node.crash()
+        delays_ms.add(delay_ms(cluster, cluster.nodes[shards]))
+        cluster.run_until(partial(cluster.all_healthy, *cluster.nodes[:dead]), NODE_TIMEOUT_MS // 2)
+    assert delays_ms == {50} if replicas == dead == 1 else len(delays_ms) > 1
 
 
 @pytest.mark.long
