@@ -12,8 +12,6 @@ snapshot and the end of the process. (Redis: server.c prepareForShutdown, finish
 
 from typing import Final, final
 
-from mypy_extensions import i64
-
 from trivet_node.clients.blocking import FOREVER, Wait
 from trivet_node.clients.client import Client
 from trivet_node.clients.pause import BY_SHUTDOWN, EVERYTHING, NO_END_MS, WRITES
@@ -197,10 +195,7 @@ def _cancel(server: Server) -> None:
     server.shutdown = ShutdownState()
     for wait in server.blocking.keyless_waits():
         if isinstance(wait, ShutdownWait):
-            size: i64 = len(wait.client.reply)
-            wait.client.reply.error(FAILED)
-            server.stats.count_error(FAILED)
-            server.blocking.release(wait, size)
+            server.fail_wait(wait, FAILED)
     pause.unpause(server, BY_SHUTDOWN)
 
 

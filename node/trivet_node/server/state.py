@@ -8,7 +8,7 @@ import librt.random
 from mypy_extensions import i64
 
 from trivet_node.changes import Changes
-from trivet_node.clients.blocking import BlockedClients
+from trivet_node.clients.blocking import BlockedClients, Wait
 from trivet_node.clients.bookmarks import BookmarkedClients
 from trivet_node.clients.busy import BusyPeriod
 from trivet_node.clients.client import PENDING, Client
@@ -242,6 +242,13 @@ class Server:
             primary_link.mark_closing(self.monotonic_ms)
         self.blocking.forget(client)
         self.mark_pending(client)
+
+    def fail_wait(self, wait: Wait, error: bytes) -> None:
+        """Unblock a client with an error."""
+        size: i64 = len(wait.client.reply)
+        wait.client.reply.error(error)
+        self.stats.count_error(error)
+        self.blocking.release(wait, size)
 
     def stay_alive(self) -> None:
         """Answer other nodes and sentinels if that is due, because they regard a silent node as failed.

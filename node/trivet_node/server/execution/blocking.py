@@ -14,7 +14,8 @@ from mypy_extensions import i64
 
 from trivet_node.clients.blocking import KeyWait
 from trivet_node.clients.client import CLOSE_AFTER_REPLY
-from trivet_node.cluster.redirect import blocked_redirection
+from trivet_node.cluster.redirect import blocked_redirection, redirection
+from trivet_node.cluster.state import ClusterState
 from trivet_node.command import WRITE
 from trivet_node.server.checks import end_frozen_view
 from trivet_node.server.execution import receipts, tracking
@@ -107,6 +108,12 @@ def _serve(server: Server, wait: KeyWait, key: bytes, size: i64) -> bool:
     # No command waits for a string. Leave it alone, even if it has expired.
     if wait.unblocks_on_deletion or not isinstance(value, (bytes, int, bytearray)):
         value = None if wait.database.find_without_touch(key) is None else wait.database.unpack(key)
+    if value is None and wait.unblocks_on_deletion and server.cluster is not None:
+        # The key may have moved to another node.
+        refused = redirection(server.cluster.state, wait.client, wait.keys, WRITE)
+        if refused is not None:
+            wait.client.reply.error(refused)
+            return True
     try:
         return wait.serve(server, key, value)
     except Exception:
@@ -124,11 +131,11 @@ def redirect_blocked_clients(server: Server) -> None:
     if machine is None:
         return
     for wait in server.blocking.waits_outside(machine.state.served_slots):
-        command = wait.client.last_command
-        flags: i64 = command.flags if command is not None else 0
-        refused = blocked_redirection(machine.state, wait.client, wait.keys, flags)
-        if refused is not None:
-            size: i64 = len(wait.client.reply)
-            wait.client.reply.error(refused)
-            server.stats.count_error(refused)
-            server.blocking.release(wait, size)
+        redirect_if_needed(server, machine.state, wait)
+
+
+def redirect_if_needed(server: Server, state: ClusterState, wait: KeyWait) -> None:
+    command = wait.client.last_command
+    refused = blocked_redirection(state, wait.client, wait.keys, WRITE if command is None else command.flags)
+    if refused is not None:
+        server.fail_wait(wait, refused)

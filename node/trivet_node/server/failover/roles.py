@@ -12,8 +12,7 @@
 
 from typing import Final
 
-from mypy_extensions import i64
-
+from trivet_node.clients.blocking import KeyWait
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW
 from trivet_node.persistence.aux_fields import HistoryPoint
 from trivet_node.replication.history import new_replication_id
@@ -21,6 +20,7 @@ from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.role import Cause
 from trivet_node.server.connections import first_replicas
 from trivet_node.server.execution import receipts
+from trivet_node.server.execution.blocking import redirect_if_needed
 from trivet_node.server.persistence import aof
 from trivet_node.server.replication import bookmarks, divergence
 from trivet_node.server.state import Server
@@ -59,7 +59,7 @@ def become_replica(server: Server, host: str, port: int, cause: Cause, shard_id:
     receipts.step_down(server)
     bookmarks.step_down(server)
     _disconnect_primary(server)
-    _close_blocked_clients(server)
+    _end_waits(server)
     server.role.change(PrimaryLinkState(host, port), cause, shard_id)
     if cause is not Cause.RECOVERY:
         replication.empty_start = None
@@ -177,12 +177,15 @@ def _disconnect_primary(server: Server) -> None:
     server.close_client(client, CLOSE_NOW)
 
 
-def _close_blocked_clients(server: Server) -> None:
-    """Reply with an error to the blocked clients, and close them. (Redis: disconnectAllBlockedClients.)"""
+def _end_waits(server: Server) -> None:
+    """Unblock the clients that a replica must not serve: a pop would change only its own copy.
+
+    A cluster redirects them, as Valkey does. All others get an error, and are closed.
+    (Redis: disconnectAllBlockedClients.)
+    """
     for wait in server.blocking.waits():
-        if wait.can_be_unblocked:
-            size: i64 = len(wait.client.reply)
-            wait.client.reply.error(_UNBLOCKED)
-            server.stats.count_error(_UNBLOCKED)
-            server.blocking.release(wait, size)
+        if server.cluster is not None and isinstance(wait, KeyWait) and server.cluster.state.myself.is_replica():
+            redirect_if_needed(server, server.cluster.state, wait)
+        elif wait.can_be_unblocked:
+            server.fail_wait(wait, _UNBLOCKED)
             wait.client.flags |= CLOSE_AFTER_REPLY
