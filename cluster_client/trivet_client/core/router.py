@@ -48,7 +48,7 @@ class Router:
         self.fetched = topology
         # A redirection changes one entry here. Making a new `Topology` for each would take a millisecond.
         self.moves: dict[int, Address] = {}
-        self._moved: tuple[dict[int, Address], Topology] = {}, topology
+        self._moved: tuple[Topology, dict[int, Address], Topology] = topology, {}, topology
         # The primary of each slot, or None if no live one is known.
         self.primary_of: list[Address | None] = []
         self._redirection_targets: dict[tuple[str, str], Address] = {}
@@ -72,10 +72,13 @@ class Router:
 
     @property
     def topology(self) -> Topology:
-        if self._moved[0] != self.moves:
-            moves = self.moves.copy()
-            self._moved = moves, self.fetched.with_moves(moves)
-        return self._moved[1]
+        # Threads read this without the lock, so one may store a result that a newer topology has outdated.
+        fetched, moves, moved = self._moved
+        if fetched is not self.fetched or moves != self.moves:
+            fetched, moves = self.fetched, self.moves.copy()
+            moved = fetched.with_moves(moves)
+            self._moved = fetched, moves, moved
+        return moved
 
     @property
     def live_primaries(self) -> list[Address]:

@@ -233,3 +233,18 @@ def test_decisions_repeat_from_a_seed() -> None:
 
     assert targets(1) == targets(1)
     assert targets(1) != targets(2)
+
+
+def test_a_topology_that_arrives_while_another_thread_reads_the_old_one_is_not_lost(monkeypatch):
+    routing, with_moves = router(topology()), Topology.with_moves
+
+    def interrupted(old, moves):
+        monkeypatch.undo()
+        routing.use_topology(topology(failed=frozenset({B})))
+        routing.moves[0] = C
+        return with_moves(old, moves)
+
+    routing.moves[0] = C
+    monkeypatch.setattr(Topology, "with_moves", interrupted)
+    assert not routing.topology.failed
+    assert routing.topology.failed == {B}
