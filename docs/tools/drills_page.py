@@ -1,7 +1,6 @@
 """Write the first table of docs/drill-results.md from the reports in build/drills: see `make drills`."""
 
 import json
-from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
@@ -26,16 +25,16 @@ _END: Final = "<!-- end of the results -->\n"
 def results_table(findings: dict[tuple[str, str], Findings], former: str) -> str:
     """Return the table of all scenarios. `findings` are those of the drills by scenario and target.
 
-    Scenarios that have not run keep their rows of the `former` table, so each row names its version.
+    Scenarios that have not run keep their rows of the `former` table.
     """
     former_rows = {line.split(" | ")[0].removeprefix("| "): line for line in former.splitlines()}
     chosen = {name for name, _ in findings}
-    lines = [f"| scenario | {' | '.join(_TARGETS.values())} | version |", "| --- | --- |" + " --- |" * len(_TARGETS)]
+    lines = [f"| scenario | {' | '.join(_TARGETS.values())} |", "| --- |" + " --- |" * len(_TARGETS)]
     for name, scenario in SCENARIOS.items():
         if not scenario.is_in_all:
             continue
         cells = [_cell(scenario, target, findings.get((name, target))) for target in _TARGETS]
-        row = f"| {name} | {' | '.join(cells)} | {version('trivet')} |"
+        row = f"| {name} | {' | '.join(cells)} |"
         lines.append(row if name in chosen else former_rows.get(name, row))
     return "\n".join(lines) + "\n"
 
