@@ -73,7 +73,7 @@ class Pauses:
         for purpose, (kind, until_ms) in list(self._pauses.items()):
             if until_ms != NO_END_MS:
                 self._pauses[purpose] = (kind, until_ms - skipped_ms)
-        self.until_ms = 0
+        self.until_ms = max(self._pauses.values(), default=(NOTHING, 0))[1]
 
     def hold_slots(self, slots: bytes) -> None:
         self.held_slots = slots

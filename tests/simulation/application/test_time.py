@@ -66,6 +66,22 @@ def test_an_hour_is_skipped(cluster):
     assert cluster.nodes == roles
 
 
+def test_skipped_time_counts_for_pauses_idle_clients_and_save_points(server):
+    client = redis.Redis.from_url(server.url, socket_timeout=None)
+    client.config_set("save", "600 1")
+    client.client_pause(300_000, all=False)
+    began_s, saved_at = monotonic(), client.lastsave()
+    client.set("k", "v")
+    assert monotonic() - began_s == pytest.approx(300, abs=0.5)
+    assert client.lastsave() == saved_at
+    client.config_set("timeout", 400)
+    with socket.create_connection(("127.0.0.1", server.port)) as idle:
+        assert idle.recv(1) == b""
+    assert monotonic() - began_s == pytest.approx(701, abs=1.5)
+    assert client.lastsave() > saved_at
+    assert simulated_s() < 60
+
+
 def test_notifications_come_at_their_moments(server):
     client = redis.Redis.from_url(server.url, socket_timeout=None)
     client.config_set("notify-keyspace-events", "Exh")

@@ -1,7 +1,7 @@
 """A test moves the time of day: by `test-clock-offset-ms`, or, for an embedded node, with a library such as freezegun.
 
 The data follow by themselves, and links and other waits use the monotonic clock. But a test that skips an hour also
-expects the timeouts of its own commands to end, such as those of BLPOP and CLIENT PAUSE.
+expects save points to come, and the timeouts of its own commands to end, such as those of BLPOP and CLIENT PAUSE.
 """
 
 from trivet_node.server.state import Server
@@ -15,5 +15,10 @@ def follow_jump(server: Server, jump_ms: int) -> None:
     if server.stopwatch.is_enabled:
         server.stopwatch.started_us += jump_ms * US_PER_MS
     if jump_ms > 0:
-        server.blocking.shorten_timeouts(jump_ms)
-        server.pauses.shorten(jump_ms)
+        shorten_waits(server, jump_ms)
+
+
+def shorten_waits(server: Server, skipped_ms: int) -> None:
+    server.blocking.shorten_timeouts(skipped_ms)
+    server.pauses.shorten(skipped_ms)
+    server.snapshots.last_save_ms -= skipped_ms

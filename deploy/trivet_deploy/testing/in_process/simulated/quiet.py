@@ -1,7 +1,7 @@
 """Skips the time in which the servers have nothing to do but exchange heartbeats.
 
 A skip moves the time of the world, the application's clocks and the servers' time of day. It does not move the servers'
-monotonic clocks or their timers, so no link times out. Keys and blocked clients go by the time of day: a skip ends
+monotonic clocks or their timers, so no link times out. Keys expire and clients time out: a skip ends
 shortly before the next such moment, and the servers then reach it as usual.
 """
 
@@ -15,8 +15,10 @@ from trivet_deploy.servers.simulated_host.scheduler import Scheduler
 from trivet_deploy.servers.simulated_host.servers import SimulatedNode, SimulatedSentinel
 from trivet_deploy.testing.in_process.loopback import InProcessLinks, Loopback
 from trivet_deploy.testing.in_process.machines import GroupMachine, GroupProxy
-from trivet_node.clients.blocking import KeyWait
+from trivet_node.clients.blocking import FOREVER, KeyWait
+from trivet_node.clients.client import PRIMARY, REPLICA
 from trivet_node.keyspace.keyspace import EXPIRE_DELETES
+from trivet_node.server.connections.clock import shorten_waits
 from trivet_node.server.state import Server
 from trivet_wire.units import US_PER_MS, US_PER_S
 
@@ -83,6 +85,18 @@ class Quiet:
         self._faults, self._logged_bytes = faults, logged_bytes
         return now_us >= self._settled_at_us + for_us
 
+    def skip(self, scheduler: SkippingScheduler, duration_us: int) -> None:
+        """Skip time, and let it count for the nodes' clients."""
+        skipped_ms = (scheduler.skipped_us % US_PER_MS + duration_us) // US_PER_MS
+        scheduler.skip(duration_us)
+        for node in self._servers():
+            if isinstance(node, SimulatedNode) and node.is_ready:
+                shorten_waits(node.server, skipped_ms)
+                for client in node.server.clients.values():
+                    if client.flags & (PRIMARY | REPLICA) == 0:
+                        client.created_ms -= skipped_ms
+                        client.last_active_ms -= skipped_ms
+
     def is_busy(self) -> bool:
         """Return whether a server is in the middle of a command, a proxy holds one, or a link is about to deliver."""
         # The timers of a proxy do not fire in a skip.
@@ -134,12 +148,17 @@ class Quiet:
 def _moments_ms(server: Server, now_ms: int) -> Iterator[int]:
     """Yield times of day at which a node acts by itself. Some mean `never`."""
     soon_ms = now_ms + _CAREFUL_SKIP_US // US_PER_MS
+    lead_ms = now_ms - server.stopwatch.clock.monotonic_ms()
     for wait in server.blocking.waits():
-        yield soon_ms if isinstance(wait, KeyWait) and wait.depends_on_time else wait.timeout_at_ms
-    if server.pauses.until_ms >= now_ms:
-        yield server.pauses.until_ms
+        if isinstance(wait, KeyWait) and wait.depends_on_time:
+            yield soon_ms
+        elif wait.timeout_at_ms != FOREVER:
+            yield wait.timeout_at_ms + lead_ms
+    if server.pauses.until_ms + lead_ms >= now_ms:
+        yield server.pauses.until_ms + lead_ms
     if timeout_ms := server.config.timeout * US_PER_S // US_PER_MS:
-        yield from (each.last_active_ms + timeout_ms for each in server.clients.values() if each.may_time_out())
+        idle = (client for client in server.clients.values() if client.may_time_out())
+        yield from (client.last_active_ms + timeout_ms + lead_ms for client in idle)
     keyspace = server.keyspace
     # Otherwise nobody can tell when a key has expired.
     is_heard = server.config.notify_keyspace_events or server.tracking.clients or len(server.blocking)

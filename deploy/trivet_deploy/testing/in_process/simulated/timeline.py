@@ -158,7 +158,7 @@ class Timeline:
                 return False
             skip_us = min(next_us, due_us) - MARGIN_US - scheduler.now_us
             if is_quiet and idle_us >= MARGIN_US and skip_us > 0:
-                scheduler.skip(int(skip_us))
+                self.quiet.skip(scheduler, int(skip_us))
         elif idle_us >= _ANSWER_US and self.awake_us >= _HURRY_AFTER_US:
             self._hurry(int(min(next_us - scheduler.now_us, MARGIN_US - idle_us)))
         self._run(min(step_us, next_us - scheduler.now_us))
@@ -172,7 +172,7 @@ class Timeline:
         if quiet.next_us() <= now_us + duration_us + MARGIN_US:
             self._stirred_until_us = now_us + duration_us + MARGIN_US + _ANSWER_US
         elif now_us >= self._stirred_until_us:
-            self.scheduler.skip(duration_us)
+            quiet.skip(self.scheduler, duration_us)
             self._hurried_us += duration_us
 
     def _run_paced(self, next_us: float) -> None:
