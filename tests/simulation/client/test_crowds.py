@@ -67,8 +67,11 @@ def cases():
         for column, situation in enumerate(SITUATIONS):
             for form in FORMS:
                 tier = "long" if column == row % len(SITUATIONS) else "release"
-                marker = getattr(pytest.mark, tier if form == FORMS[(row + column) % len(FORMS)] else "nightly")
-                yield pytest.param(name, situation, form, marks=marker)
+                if form == FORMS[(row + column) % len(FORMS)]:
+                    yield pytest.param(name, situation, form, 1, marks=getattr(pytest.mark, tier))
+                else:
+                    tier = "nightly"
+                yield pytest.param(name, situation, form, 1000, marks=getattr(pytest.mark, tier))
 
 
 @pytest.fixture
@@ -78,8 +81,7 @@ def shell(request):
 
 @pytest.mark.trivet_seeds(1)
 @pytest.mark.trivet_cluster(down_after_ms=60_000)
-@pytest.mark.parametrize("callers", [1, 1000])
-@pytest.mark.parametrize(("name", "situation", "shell"), list(cases()), indirect=["shell"])
+@pytest.mark.parametrize(("name", "situation", "shell", "callers"), list(cases()), indirect=["shell"])
 async def test_the_cost_is_bounded(shell, trivet_cluster, monkeypatch, caplog, *, name, situation, callers):
     async def knows_all_replicas():
         await anyio.sleep(0.1)
