@@ -18,7 +18,7 @@ from trivet_node.cluster.claims.ownership import become_primary
 from trivet_node.cluster.effects import RequestPromotion
 from trivet_node.cluster.epochs import greatest_epoch
 from trivet_node.cluster.messages import Message
-from trivet_node.cluster.nodes import FAIL, NEVER, NO_FAILOVER, ClusterNode, same_shard
+from trivet_node.cluster.nodes import FAIL, NEVER, NO_FAILOVER, ClusterNode, earliest, same_shard
 from trivet_node.cluster.options import DEFAULT_VALIDITY_FACTOR, IN_SYNC, NO_FILES
 from trivet_node.cluster.state import SAVE, SAVE_DURABLY, Candidacy, ClusterState, Link
 from trivet_wire.host.steps import declare_step
@@ -47,14 +47,17 @@ def tick(state: ClusterState) -> None:
         state.log("notice", f"Election in epoch {candidacy.epoch} failed: no majority")
         _record(state, timeline.NOT_ELECTED, f"epoch {candidacy.epoch}, {len(candidacy.votes)} votes")
         _schedule_request(state)
-    if candidacy.timeout_at_ms == NEVER and state.now_ms >= candidacy.request_at_ms:
-        _request_votes(state)
+    if state.now_ms >= candidacy.request_at_ms:
+        candidacy.request_at_ms = state.now_ms + _unit_ms(state)
+        if candidacy.timeout_at_ms == NEVER:
+            _request_votes(state)
+        else:
+            _repeat_request(state)
 
 
 def due_ms(state: ClusterState) -> int:
     """Return when to call tick(), or NEVER."""
-    candidacy = state.candidacy
-    return candidacy.request_at_ms if candidacy.timeout_at_ms == NEVER else candidacy.timeout_at_ms
+    return earliest(state.candidacy.request_at_ms, state.candidacy.timeout_at_ms)
 
 
 def start_forced(state: ClusterState) -> None:
@@ -136,10 +139,14 @@ def _age_max_ms(state: ClusterState) -> int:
     return options.replica_ping_period_ms + options.node_timeout_ms * (options.replica_validity_factor + 1)
 
 
+def _unit_ms(state: ClusterState) -> int:
+    return max(1, min(_DELAY_MAX_MS, state.options.node_timeout_ms // _DELAY_DIVISOR))
+
+
 def _schedule_request(state: ClusterState) -> None:
     """Set the time of the next vote request."""
     candidacy = state.candidacy
-    unit_ms = min(_DELAY_MAX_MS, state.options.node_timeout_ms // _DELAY_DIVISOR)
+    unit_ms = _unit_ms(state)
     spread_ms = state.random.randint(0, unit_ms) if _has_rival(state) else 0
     # A manual failover whose primary has failed is none: another replica may have more data.
     delay_ms = 0 if candidacy.forced else min(_NEWS_MS, unit_ms) + spread_ms + 2 * unit_ms * rank(state)
@@ -189,12 +196,13 @@ def _request_votes(state: ClusterState) -> None:
     state.reach(_VOTES_REQUESTED)
 
 
-def repeat_request(state: ClusterState, node: ClusterNode) -> None:
-    """Ask a voter whose link has just come up during this replica's election. It may have missed the request."""
+def _repeat_request(state: ClusterState) -> None:
+    """Ask the missing voters again. Their links may have been down, or they did not know of the failure yet."""
     candidacy = state.candidacy
-    is_open = state.now_ms < candidacy.timeout_at_ms and candidacy.epoch == state.current_epoch
-    if is_open and not state.follows_record and node.is_voter() and node.id not in candidacy.votes:
-        sending.send_message(state, node.link, messages.AUTH_REQUEST, [_FORCED] if candidacy.forced else [])
+    if candidacy.epoch == state.current_epoch and not state.follows_record:
+        for node in state.voters():
+            if node.link_is_up and node.id not in candidacy.votes:
+                sending.send_message(state, node.link, messages.AUTH_REQUEST, [_FORCED] if candidacy.forced else [])
 
 
 def count_vote(state: ClusterState, voter: ClusterNode, epoch: int) -> None:

@@ -61,7 +61,6 @@ def link_up(state: ClusterState, number: int) -> None:
     sending.send(state, number, kind, sending.encode_heartbeat(state, kind, about))
     if node.ping_sent_ms == NEVER:
         node.ping_sent_ms = state.now_ms
-    election.repeat_request(state, node)
 
 
 def link_down(state: ClusterState, number: int, refused: bool) -> None:

@@ -115,7 +115,7 @@ class Candidacy:
     """A replica's election, under way or scheduled (election.py)."""
 
     def __init__(self) -> None:
-        # When to request votes; NEVER if no election is scheduled.
+        # When to request votes, or the missing ones; NEVER if no election is scheduled.
         self.request_at_ms: int = NEVER
         # When the election fails without a majority; NEVER until votes are requested.
         self.timeout_at_ms: int = NEVER

@@ -75,6 +75,11 @@ class Timeline:
         if step.event == ANSWERS and all(earlier.event == SUSPECTED for earlier in record.steps):
             self.failovers.remove(record)
             return
+        if step.event == VOTE_REFUSED and any(
+            (earlier.node_id, earlier.detail) == (step.node_id, step.detail) for earlier in record.steps
+        ):
+            # A candidate repeats its request.
+            return
         if len(record.steps) == _STEPS_MAX:
             # The first and the last steps tell most.
             del record.steps[_STEPS_MAX // 2]

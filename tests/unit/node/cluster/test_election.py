@@ -10,6 +10,7 @@ from trivet_node.cluster.effects import Received, SaveConfig, Send
 from trivet_node.cluster.messages import decode_message
 from trivet_node.cluster.nodes import FAIL, NEVER
 from trivet_node.cluster.options import IN_SYNC
+from trivet_node.cluster.timeline import VOTE_REFUSED
 from trivet_wire.requests import RequestParser
 
 
@@ -53,6 +54,24 @@ def test_a_replica_of_a_failed_primary_is_elected() -> None:
     took_ms = cluster.run_until(lambda: cluster.all_healthy(dead) and replica.is_serving, 10_000)
     assert took_ms <= 2 * NODE_TIMEOUT_MS
     assert replica.state.myself.config_epoch > before
+
+
+def test_a_voter_that_learns_of_the_failure_after_the_request_is_asked_again() -> None:
+    cluster = MachineCluster(3, 1, no_failover=False)
+    dead, replica = cluster.nodes[0], cluster.nodes[3]
+    dead.crash()
+    cluster.run(NODE_TIMEOUT_MS - 100)
+    late = cluster.nodes[2]
+    for node in cluster.nodes:
+        if node is not replica:
+            cluster.held[node, late] = []
+    handle = late.handle_event
+    late.handle_event = lambda event: getattr(event, "arguments", [b""])[0] == b"FAIL" or handle(event)
+    cluster.run_until(lambda: replica.state.candidacy.votes, NODE_TIMEOUT_MS)
+    cluster.run(NODE_TIMEOUT_MS // 5)
+    assert [step.event for step in late.state.timeline.failovers[0].steps].count(VOTE_REFUSED) == 1
+    cluster.heal()
+    cluster.run_until(replica.state.myself.is_primary, NODE_TIMEOUT_MS // 8 + 10)
 
 
 def delay_ms(cluster: MachineCluster, replica: MachineNode) -> int:
