@@ -22,6 +22,7 @@ import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, wait
 from contextlib import contextmanager, suppress
+from types import BuiltinFunctionType
 from typing import Any, Final
 
 import attrs
@@ -101,9 +102,10 @@ class Lookup:
     def _is_gone(self, host: str, error: Exception) -> bool:
         if not isinstance(error, socket.gaierror) or error.errno in (socket.EAI_AGAIN, socket.EAI_FAIL):
             return False
-        # A late "no such name" may be a timeout. Under gevent, a second one would stop the whole process meanwhile.
-        is_prompt = time.monotonic() < self.started_s + self._name.took_s + _LATE_S
-        return not self._name.targets or (is_prompt and _name_server_denies(host))
+        # Under gevent this is no real thread. If the answer was a timeout, a second one would stop the whole process.
+        is_green = not isinstance(threading.get_ident, BuiltinFunctionType)
+        may_ask = not is_green or time.monotonic() < self.started_s + self._name.took_s + _LATE_S
+        return not self._name.targets or (may_ask and _name_server_denies(host))
 
     def _keep(self, targets: Targets) -> None:
         name = self._name

@@ -3,6 +3,7 @@
 import errno
 import socket
 import threading
+from functools import partial
 from unittest.mock import Mock
 
 import pytest
@@ -85,12 +86,14 @@ async def test_the_next_address_is_tried_and_a_refusal_keeps_them_all(zone):
             assert sock.getpeername() == (OLD, port)
 
 
-@pytest.mark.parametrize(("late_s", "is_denied"), [(600, False), (-600, True)], ids=["unconfirmed", "late"])
-def test_a_doubtful_end_of_a_name_keeps_the_address(zone, monkeypatch, late_s, is_denied):
-    monkeypatch.setattr(resolving, "_LATE_S", late_s)
+@pytest.mark.parametrize(("is_denied", "is_green"), [(False, False), (True, False), (True, True)])
+def test_only_the_name_server_confirms_a_late_end_of_a_name(zone, monkeypatch, is_denied, is_green):
+    monkeypatch.setattr(resolving, "_LATE_S", -600)
     monkeypatch.setattr(resolving, "_name_server_denies", lambda _: is_denied)
+    if is_green:
+        monkeypatch.setattr(threading, "get_ident", partial(threading.get_ident))
     zone["node"] = GONE
-    assert answered("node") == [OLD]
+    assert answered("node") == ([] if is_denied and not is_green else [OLD])
 
 
 def test_a_name_moves_and_ends_without_glibc(zone, monkeypatch):
