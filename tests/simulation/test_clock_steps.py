@@ -72,3 +72,13 @@ def test_a_save_point_comes_in_time(simulate, step_ms):
     system.world.run(6000)
     assert [each - began_ms for each in logged_at(primary, "changes in 6 seconds")] == [between(5900, 6000 + TICK_MS)]
     assert system.call(primary, "LASTSAVE") - saved_s - step_ms // 1000 in (6, 7)
+
+
+def test_an_endless_script_can_be_killed(simulate, step_ms):
+    system, primary, _ = pair(simulate, busy_reply_threshold=100)
+    primary.script_ms = 5
+    replies = send(system, primary, ("EVAL", "while true do end", 0))
+    run_until_logged(system, primary, "Slow script")
+    primary.clock.offset_ms += step_ms
+    assert system.call(primary, "SCRIPT", "KILL", limit_ms=1000) == b"OK"
+    system.expect(lambda: replies, "the end of the script")

@@ -24,5 +24,8 @@ class StillClock(Clock):
         super().__init__(time_us)
         self.lead_ms = lead_ms
 
+    def monotonic_ms(self) -> int:
+        return self.time_us // 1000 - self.lead_ms
+
     def monotonic_at(self, now_ms: int) -> int:
         return now_ms - self.lead_ms

@@ -153,7 +153,7 @@ class Transfer:
         self.target = target
         self.export: Export = source.host.exports[-1]
         self.connection: Connection = target.connect()
-        self.export.connected(int(source.keyspace.now_ms))
+        self.export.connected(source.server.monotonic_ms)
 
     def next_request(self) -> bytes:
         """Return the next request; empty if there is none now. The keys of the slots are one request."""
@@ -169,7 +169,7 @@ class Transfer:
     def handle_reply(self, reply: bytes) -> None:
         """Let the source handle the replies to next_request()."""
         if self.export.state == SNAPSHOT:
-            self.export.snapshot_sent(int(self.source.keyspace.now_ms))
+            self.export.snapshot_sent(self.source.server.monotonic_ms)
             return
         for line in reply.split(b"\r\n")[:-1]:
             if exports.handle_reply(self.source.server, self.export, line):

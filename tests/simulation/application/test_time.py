@@ -82,6 +82,17 @@ def test_skipped_time_counts_for_pauses_idle_clients_and_save_points(server):
     assert simulated_s() < 60
 
 
+def test_skipped_time_is_the_lag_only_of_a_silent_replica(cluster):
+    client = redis.Redis(port=cluster.primary_of("k").port)
+    client.config_set("min-replicas-to-write", 1, "min-replicas-max-lag", 40)
+    sleep(50)
+    client.set("k", 1)
+    with cluster.paused(cluster.replicas_of("k")[0]):
+        sleep(50)
+        with pytest.raises(redis.ResponseError, match="NOREPLICAS"):
+            client.set("k", 2)
+
+
 def test_notifications_come_at_their_moments(server):
     client = redis.Redis.from_url(server.url, socket_timeout=None)
     client.config_set("notify-keyspace-events", "Exh")

@@ -21,4 +21,5 @@ def follow_jump(server: Server, jump_ms: int) -> None:
 def shorten_waits(server: Server, skipped_ms: int) -> None:
     server.blocking.shorten_timeouts(skipped_ms)
     server.pauses.shorten(skipped_ms)
+    server.bookmarks.stray_until_ms -= skipped_ms
     server.snapshots.last_save_ms -= skipped_ms

@@ -74,6 +74,7 @@ def tick(server: Server) -> bool:
     memory = server.memory
     memory.clients.drop_idle()
     interval_ms = _MEASURE_UNLIMITED_MS if memory.maximum_bytes == 0 else _MEASURE_MS
+    # The interval becomes shorter when a limit is set.
     if not 0 < memory.measure_at_ms - server.monotonic_ms <= interval_ms:
         memory.measure_at_ms = server.monotonic_ms + interval_ms
         measure(server)

@@ -241,7 +241,7 @@ class ScriptGateway(Gateway):
                 f"You can try killing the script using the {command} command.",
             )
         clock = server.stopwatch.clock
-        if clock.now_us() >= self._turn_ends_us:
+        if not 0 < self._turn_ends_us - clock.now_us() <= _TURN_US:
             self._serve_others(self.caller)
             self._turn_ends_us = clock.now_us() + _TURN_US
         return _KILLED if self.is_killed else b""
@@ -262,7 +262,8 @@ class ScriptGateway(Gateway):
 
     def running_ms(self) -> int:
         """Return for how long the script has been running."""
-        return self._server.stopwatch.clock.now_ms() - self._began_us // US_PER_MS
+        # The stopwatch reads the time of day. If that is set back, the script must still count as busy.
+        return abs(int(self._server.stopwatch.clock.now_ms() - self._began_us // US_PER_MS))
 
     def log_exception(self) -> None:
         """Log the exception that a function called by the script has raised. The script continues."""

@@ -71,7 +71,7 @@ def test_a_paused_request_is_propagated_unchanged() -> None:
     client, other = node.connect(), node.connect()
     node.server.replication.create_backlog(16 * 1024)
     backlog = node.server.replication.create_backlog(1 << 20)
-    node.server.replication.no_replicas_since_ms = int(node.keyspace.now_ms)
+    node.server.replication.no_replicas_since_ms = node.server.monotonic_ms
     first = backlog.next_offset
     other.run("CLIENT PAUSE 100000 WRITE")
     for data in (b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n", b"$1\r\nv\r\nINCR n\r\n"):

@@ -91,11 +91,7 @@ class Quiet:
         scheduler.skip(duration_us)
         for node in self._servers():
             if isinstance(node, SimulatedNode) and node.is_ready:
-                shorten_waits(node.server, skipped_ms)
-                for client in node.server.clients.values():
-                    if client.flags & (PRIMARY | REPLICA) == 0:
-                        client.created_ms -= skipped_ms
-                        client.last_active_ms -= skipped_ms
+                _count_skip(node.server, skipped_ms)
 
     def is_busy(self) -> bool:
         """Return whether a server is in the middle of a command, a proxy holds one, or a link is about to deliver."""
@@ -143,6 +139,21 @@ class Quiet:
             elif isinstance(server, SimulatedNode) and server.is_ready and server.server.cluster is not None:
                 timeouts_ms.append(server.server.config.cluster_node_timeout)
         return _SETTLING_US + _TIMEOUTS_TO_SETTLE * max(timeouts_ms) * US_PER_MS
+
+
+def _count_skip(server: Server, skipped_ms: int) -> None:
+    shorten_waits(server, skipped_ms)
+    for client in server.clients.values():
+        if client.flags & (PRIMARY | REPLICA) == 0:
+            client.created_ms -= skipped_ms
+            client.last_active_ms -= skipped_ms
+            if client.over_soft_limit_since_ms != 0:
+                client.over_soft_limit_since_ms -= skipped_ms
+    for replica in server.replication.replicas.connected:
+        # A working replica reports in each second. One that has not would have stayed silent.
+        if replica.acknowledged_ms and replica.lag_s(server.monotonic_ms) > 1:
+            replica.acknowledged_ms -= skipped_ms
+            server.changes.report()
 
 
 def _moments_ms(server: Server, now_ms: int) -> Iterator[int]:
