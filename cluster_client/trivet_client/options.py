@@ -129,7 +129,7 @@ class Options:
 
     username, password        sent by AUTH on every connection
     client_name               the name of the connections in CLIENT LIST
-    tls                       the context for TLS, such as `ssl.create_default_context(cafile="ca.crt")`
+    tls                       an `ssl.SSLContext`, which is used as it is. A `rediss://` URL can name files instead
     database                  sent by SELECT on every connection; in a cluster, others than 0 need `cluster-databases`
     read_from_replicas        send commands that only read to replicas, whose data may be old. If a pipeline writes in
                               a slot, its reads in that slot go to the primary.

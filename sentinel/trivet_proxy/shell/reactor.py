@@ -5,6 +5,7 @@ ready, and then writes.
 
 Back-pressure: the reactor stops reading one side of a tunnel while the other has a window of unsent output. Subscribers
 are the exception. The node would close the link of a slow one, and the proxy would hide that messages are lost.
+A client with unsent requests gets a wider window, because they may wait for the replies before them.
 """
 
 import contextlib
