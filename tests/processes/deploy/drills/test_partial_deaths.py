@@ -56,7 +56,7 @@ PAIRS = {
         "python full_pool.py",
         ("jobs",),
         "RPUSH jobs",
-        "Timeout|Too many connections",
+        "TimeoutError|MaxConnectionsError",
         "pause-primary --no-cluster",
         broken_packages=("redis==8.0.0",),
     ),
