@@ -1,15 +1,17 @@
 """Discovery and health rules on systems that an operator has put together by hand."""
 
+import signal
 import subprocess
 from contextlib import ExitStack
 
+import attrs
 import pytest
 import trio
 
 from tests.support.processes import HOST, TRIVET, start_redis_sentinel, start_redis_server, wait_until
 from trivet_client import Options
 from trivet_deploy import LocalCluster
-from trivet_deploy.admin.monitoring.monitor import open_monitor
+from trivet_deploy.admin.monitoring.monitor import Monitor, open_monitor
 from trivet_deploy.model.health import check
 from trivet_wire.addresses import Address
 
@@ -101,6 +103,67 @@ def test_a_monitor_does_not_follow_a_replica_that_leaves(chain, named):
     wait_until(lambda: len(primary.call("ROLE")[2]) == 2, 30, "the primary has both replicas")
     wait_until(lambda: replica.call("ROLE")[3] == b"connected", 30, "the other replica has its link again")
     assert seen_through(chain[named], change=leave)[0] == ports(primary, replica)
+
+
+async def problems(monitor):
+    return {node.address.port: node.problem for node in (await monitor.sample()).nodes}
+
+
+@pytest.mark.parametrize("end", ["replaced", "detached"])
+async def test_a_killed_replica_is_down_until_it_leaves_on_purpose(chain, tmp_path, end):
+    primary, replica, killed = chain
+    working = {primary.port: "", replica.port: ""}
+    async with open_monitor([Address(HOST, primary.port)], Options(protocol=2)) as monitor:
+        await monitor.sample()
+        killed.kill()
+        for _ in range(3):
+            assert await problems(monitor) == {**working, killed.port: "no answer"}
+        with start_redis_server(tmp_path, port=killed.port if end == "detached" else None) as new:
+            if end == "replaced":
+                follow(new, primary)
+                working[new.port] = ""
+            assert await problems(monitor) == working
+
+
+@pytest.mark.parametrize("stalled", [0, 2])
+async def test_a_stall_does_not_hide_the_named_replica_without_a_link(chain, tmp_path, stalled):
+    primary, replica, refused = chain
+    refused.call("CONFIG", "SET", "masterauth", "wrong")
+    refused.call("REPLICAOF", HOST, primary.port)
+    with start_watching(tmp_path, primary):
+        wait_until(lambda: b"sub=1" in replica.call("CLIENT", "LIST"), 30, "the sentinel watches the replica")
+        async with open_monitor([Address(HOST, refused.port)], Options(protocol=2)) as monitor:
+            await monitor.sample()
+            chain[stalled].process.send_signal(signal.SIGSTOP)
+            try:
+                await monitor.sample()
+            finally:
+                chain[stalled].process.send_signal(signal.SIGCONT)
+            assert sorted(await problems(monitor)) == ports(*chain)
+
+
+async def test_a_node_that_dies_during_a_sample_is_not_out_of_reach(chain, monkeypatch):
+    async def sample_around_the_death(self):
+        before = await self._sample_known()
+        chain[2].kill()
+        after = await self._sample_known()
+        return attrs.evolve(after, nodes=(*before.nodes[:2], after.nodes[2]))
+
+    async with open_monitor([Address(HOST, chain[0].port)], Options(protocol=2)) as monitor:
+        await monitor.sample()
+        monkeypatch.setattr(Monitor, "_sample_and_search", sample_around_the_death)
+        assert (await problems(monitor))[chain[2].port] == "no answer"
+
+
+def test_a_sentinel_is_found_before_it_has_subscribed_again(chain, tmp_path):
+    """A promotion closes the subscriptions of all sentinels. Here the ACL keeps this one from returning."""
+    primary = chain[0]
+    primary.call("ACL", "SETUSER", "guard", "on", ">secret", "+@all", "allchannels", "-subscribe")
+    lines = f"monitor shard {HOST} {primary.port} 1", "auth-user shard guard", "auth-pass shard secret"
+    with start_redis_sentinel(tmp_path, *(f"sentinel {line}" for line in lines)) as sentinel:
+        wait_until(lambda: b"-cmd " in primary.call("CLIENT", "LIST"), 30, "the sentinel has connected")
+        primary.call("CLIENT", "KILL", "TYPE", "pubsub")
+        assert sentinel.port in seen_through(primary)[0]
 
 
 def test_a_monitor_does_not_follow_a_node_that_is_removed_from_its_cluster():

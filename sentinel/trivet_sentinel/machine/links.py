@@ -269,6 +269,8 @@ def _handle_subscription(sentinel: Sentinel, link: Link, reply: Reply) -> None:
         _retry_later(sentinel, link)
         return
     link.is_subscribed = True
+    # This link gets no PONG. It would seem lost since its creation, and so reconnect slowly after a promotion.
+    link.waiting_since_ms = None
     for group in sentinel.groups.values():
         for node in group.nodes():
             if node.subscription is link:

@@ -10,7 +10,7 @@ import attrs
 import trio
 
 from trivet_client import Options
-from trivet_deploy.admin.monitoring.servers import Servers, find_servers, search_order
+from trivet_deploy.admin.monitoring.servers import Servers, find_servers, is_watched, search_order
 from trivet_deploy.admin.queries.connection import (
     SERVER_ERRORS,
     UNREACHABLE,
@@ -27,7 +27,6 @@ from trivet_deploy.model.info import (
 from trivet_deploy.model.sample import NO_ANSWER, FleetSample, NodeSample, Sample
 from trivet_wire.addresses import Address
 from trivet_wire.client_tls import for_connection
-from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.tcp import open_tcp
 
@@ -124,20 +123,22 @@ class Monitor:
         # The sample comes first, because it shows which servers still belong to the system.
         sample = await self._sample_known() if known.nodes else None
         if is_search_due:
-            await self._search(search_order(sample, self.entry, self._is_entry_sentinel) if sample else [])
+            await self._search(sample or FleetSample(0, (), ()))
         return sample if sample and self._servers == known else await self._sample_known()
 
     async def _sample_known(self) -> FleetSample:
         return await take_sample(self._connections, self._servers.nodes, self._servers.sentinels, self._proxies)
 
-    async def _search(self, answering: Sequence[Address]) -> None:
+    async def _search(self, sample: FleetSample) -> None:
         """Ask the first server that answers for all others."""
+        answering = search_order(sample, self.entry, self._is_entry_sentinel)
         failures = []
         known = self._servers.sentinels
         sentinels = [each for each in dict.fromkeys([*answering, *known]) if each in known]
         for entry in dict.fromkeys([*answering, *self._entries]):
             try:
-                self._servers = await find_servers(entry, self._options, sentinels)
+                found = await find_servers(entry, self._options, sentinels)
+                self._servers = await self._with_missed_nodes(found, sample)
                 break
             except SERVER_ERRORS as error:
                 failures.append(error)
@@ -148,6 +149,21 @@ class Monitor:
         self._searched_at = trio.current_time()
         self._trials.clear()
         await self._connections.close(keep=(*self._servers.nodes, *self._servers.sentinels, *self._proxies))
+
+    async def _with_missed_nodes(self, found: Servers, sample: FleetSample) -> Servers:
+        """Add the nodes that only this monitor remembers, unless they have left on purpose.
+
+        A node has left if it is a primary or follows another one. A silent node has left if a new one replaces it.
+        """
+        missed = self._servers.unlisted.difference(found.nodes)
+        nodes = [node for node in sample.nodes if node.address in missed and node.problem]
+        # The others may have failed since the sample.
+        nodes += (await take_sample(self._connections, sorted(missed - {node.address for node in nodes}))).nodes
+        new_count = len(set(found.nodes).difference(self._servers.nodes))
+        kept = [node.address for node in nodes if node.problem][new_count:]
+        # During a full synchronization, the search has found the replica under another address.
+        kept += [node.address for node in nodes if node.lacks_link and node.info.get("master_sync_in_progress") != "1"]
+        return Servers(tuple(sorted([*found.nodes, *kept])), found.sentinels, found.unlisted.union(kept))
 
     async def close(self) -> None:
         await self._connections.close()
@@ -183,10 +199,9 @@ async def ask_by_handshake(address: Address, context: ssl.SSLContext) -> dict[st
 
 async def _out_of_reach(sample: FleetSample, pool: ConnectionPool) -> set[Address]:
     """Return the servers that accept no connection from here, while another server is connected to them."""
-    suspects = {node.address for node in sample.nodes if node.problem == NO_ANSWER} & _alive_nodes(sample)
-    if silent := {each.address for each in sample.sentinels if each.problem == NO_ANSWER}:
-        with suppress(*SERVER_ERRORS), parsing_replies():
-            suspects |= silent & await _alive_sentinels(sample, pool)
+    suspects = await _alive_servers(
+        sample, pool, {each.address for _, each in sample.servers if each.problem == NO_ANSWER}
+    )
 
     async def acquit_if_listening(address: Address) -> None:
         with suppress(OSError), trio.move_on_after(_CONNECT_TIMEOUT_S):
@@ -196,11 +211,23 @@ async def _out_of_reach(sample: FleetSample, pool: ConnectionPool) -> set[Addres
     async with trio.open_nursery() as nursery:
         for address in list(suspects):
             nursery.start_soon(acquit_if_listening, address)
-    # A host that loses power closes no connection, so a replica calls its link up for a minute. The sentinels know
-    # better. They are asked again, because the wait for the silent servers has given them the time to notice.
-    witnesses = [each.address for each in sample.sentinels if suspects and not each.problem]
-    unheard = [each.unheard for each in (await take_sample(pool, (), witnesses)).sentinels if each.groups]
+    if not suspects:
+        return suspects
+    # The witnesses are asked again, because they may have answered before a suspect died, or before they noticed.
+    nodes = [each.address for each in sample.nodes if not each.problem]
+    later = await take_sample(pool, nodes, [each.address for each in sample.sentinels if not each.problem])
+    suspects = await _alive_servers(attrs.evolve(sample, nodes=later.nodes), pool, suspects)
+    # A host that loses power closes no connection, so a replica calls its link up for a minute. Sentinels know better.
+    unheard = [each.unheard for each in later.sentinels if each.groups]
     return suspects - frozenset.intersection(*unheard) if unheard else suspects
+
+
+async def _alive_servers(sample: FleetSample, pool: ConnectionPool, among: set[Address]) -> set[Address]:
+    alive = _alive_nodes(sample)
+    if any(each.address in among for each in sample.sentinels):
+        with suppress(*SERVER_ERRORS), parsing_replies():
+            alive |= await _alive_sentinels(sample, pool)
+    return alive & among
 
 
 def _alive_nodes(sample: FleetSample) -> set[Address]:
@@ -223,7 +250,6 @@ async def _alive_sentinels(sample: FleetSample, pool: ConnectionPool) -> set[Add
         peers = [peer for _, known in await ask_groups(pool.get(witness.address), "SENTINELS") for peer in known]
         return {Address(peer["ip"], int(peer["port"])) for peer in peers if peer["flags"] == "sentinel"}
     if node := next((each for each in sample.nodes if not each.problem), None):
-        # Each sentinel subscribes on each node. The node cannot tell which ones these are.
-        _, subscribers = await pool.get(node.address).call("PUBSUB", "NUMSUB", HELLO_CHANNEL)
-        return {each.address for each in sample.sentinels if subscribers}
+        # The node cannot tell which sentinels watch it.
+        return {each.address for each in sample.sentinels} if await is_watched(pool.get(node.address)) else set()
     return set()

@@ -1,6 +1,6 @@
 """Finds all nodes and sentinels of a cluster, or of a primary with its replicas, through one of them."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import pairwise
 from typing import Final
@@ -34,6 +34,8 @@ class Servers:
 
     nodes: tuple[Address, ...] = ()
     sentinels: tuple[Address, ...] = ()
+    # The nodes that no cluster and no sentinel lists. A search misses such a node while its link is down.
+    unlisted: frozenset[Address] = frozenset()
 
 
 async def find_servers(entry: Address, options: Options, known_sentinels: Sequence[Address] = ()) -> Servers:
@@ -103,14 +105,14 @@ async def _find_servers(
             if own and not is_cluster:
                 is_direct = len(chain) == 1 or (len(chain) == 2 and chain[0].is_linked)
                 nodes = set(own) if is_direct or info.get("run_id") in own.values() else {*own, entry}
-            return _in_order(nodes, sentinels)
+            return _in_order(nodes, sentinels, () if is_cluster else nodes - own.keys())
     if not is_cluster:
         await _add_chained_replicas(pool, nodes)
-    return _in_order(nodes, set(known_sentinels))
+    return _in_order(nodes, set(known_sentinels), () if is_cluster else nodes)
 
 
-def _in_order(nodes: set[Address], sentinels: set[Address]) -> Servers:
-    return Servers(tuple(sorted(nodes)), tuple(sorted(sentinels)))
+def _in_order(nodes: set[Address], sentinels: set[Address], unlisted: Iterable[Address] = ()) -> Servers:
+    return Servers(tuple(sorted(nodes)), tuple(sorted(sentinels)), frozenset(unlisted))
 
 
 async def _ask_sentinel(sentinel: ServerConnection) -> tuple[list[dict[Address, str]], set[Address]]:
@@ -169,13 +171,22 @@ def _replicas(primary: NodeSample) -> list[Address]:
     return [_address(entry) for entry in primary.numbered("slave").values()]
 
 
+async def is_watched(node: ServerConnection) -> bool:
+    """Return whether a sentinel is connected to a node."""
+    _, subscribers = await node.call("PUBSUB", "NUMSUB", HELLO_CHANNEL)
+    # With a change of role, a sentinel kills all subscribers, but keeps the connection for its commands.
+    # CLIENT LIST is slow with many clients, so only a node that has run CLIENT KILL gets it.
+    if not subscribers and "client|kill" in (await ask_info(node, "commandstats")).commands:
+        return b" name=sentinel-" in await node.call("CLIENT", "LIST")
+    return bool(subscribers)
+
+
 async def _hear_sentinel(node: ServerConnection, options: Options, is_outside: bool = False) -> list[Address]:
     """Return the first sentinel that announces itself on a node. Without any, return an empty list.
 
     `is_outside` the cluster's network, wait for an external endpoint. If none comes, return all sentinels heard.
     """
-    _, subscribers = await node.call("PUBSUB", "NUMSUB", HELLO_CHANNEL)
-    if not subscribers:
+    if not await is_watched(node):
         return []
     # A sentinel that promotes or demotes the node closes the connections of its clients.
     with suppress(*UNREACHABLE):
