@@ -35,6 +35,8 @@ def _by_name(rows):
 
 def test_all_commands_have_the_same_rows(sentinels):
     ours, real = (_by_name(server.call("COMMAND")) for server in sentinels)
+    # The arity is that of Valkey 9, which has COORDINATED.
+    real[b"sentinel"][-1][b"sentinel|failover"][0] = -3
     assert ours == real
 
 

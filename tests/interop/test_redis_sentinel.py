@@ -21,6 +21,7 @@ from tests.support.processes import (
     wait_until,
 )
 from tests.support.watching import DOWN_AFTER_MS, FAILOVER_DEADLINE_S, knows_all, start_watching
+from trivet_deploy import LocalSentinels
 from trivet_deploy.model.info import pairs
 
 pytestmark = [pytest.mark.long, pytest.mark.interpreted]
@@ -197,6 +198,28 @@ def test_a_failover_on_command_is_followed_by_the_other_kind(tmp_path: Path, com
         wait_until(lambda: primary_port(observer) != servers[0].port, 30, "the observer names the new primary")
         wait_until(lambda: "+switch-master" in observer.log(), 20, "the observer logs it")
         wait_until(lambda: replica_of(servers[0]) == primary_port(observer), 30, "the old primary follows")
+
+
+def test_a_coordinated_failover_does_not_make_redis_seem_down(tmp_path: Path) -> None:
+    """While Redis pauses writes, the PING of another sentinel waits behind its PUBLISH."""
+    with LocalSentinels(1, 1, 3000, server="redis-server") as group:
+        (old, new, voter), name = group.servers, group.service_name
+        voter.call("SENTINEL", "DEBUG", "publish-period", 100, "ping-period", 100)
+        lines = f"sentinel monitor {name} {HOST} {old.address.port} 2", f"sentinel down-after-milliseconds {name} 3000"
+        with start_sentinel(tmp_path, *lines) as leader:
+
+            def begins() -> bool:
+                return leader.call("SENTINEL", "FAILOVER", name, "COORDINATED") == b"OK"
+
+            wait_until(lambda: knows_all(leader, name, 1, 1), 20, "the sentinel knows all")
+            with group.replicas_lagging():
+                old.call("SET", "last", "1")
+                wait_until(begins, 20, "an attempt")
+                wait_until(lambda: "-failover-abort" in leader.log(), 20, "the sentinel gives up")
+            assert "+sdown master" not in group.log(voter.address.port)
+            wait_until(begins, 20, "another attempt")
+            wait_until(lambda: group.primary.port == new.address.port, 30, "the roles have changed")
+            assert new.call("GET", "last") == b"1"
 
 
 def test_a_password_is_used_on_nodes_and_sentinels(tmp_path: Path) -> None:

@@ -364,10 +364,17 @@ class Faults:
             await self.ask(next(node for node in self.shard_nodes if node != old), "CLUSTER", "FAILOVER")
         elif not self.sentinels:
             await self.ask(old, "FAILOVER", "TIMEOUT", 5000)
-        elif await trio.to_thread.run_sync(self.target.needs_handover, old):
+        elif self.target.needs_handover():
             await self._hand_over(old)
         else:
-            await self.ask(self.sentinels[0], "SENTINEL", "FAILOVER", self.target.primary_name)
+            order = partial(self.ask, self.sentinels[0], "SENTINEL", "FAILOVER", self.target.primary_name)
+            try:
+                await order("COORDINATED")
+            except ErrorReply as error:
+                # Redis, and Trivet before 0.9, lack the option.
+                if "wrong number of arguments" not in str(error):
+                    raise
+                await order()
 
     async def _hand_over(self, old: Process) -> None:
         async def ask(process: Process, *arguments: Argument) -> Reply:

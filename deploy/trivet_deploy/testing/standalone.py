@@ -23,6 +23,7 @@ from trivet_deploy.testing.servers import Node, Server, failing_as, first_proble
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
 
+_PATIENT_DOWN_AFTER_MS: Final = 3_600_000
 NO_ENDPOINT: Final = (
     "these servers have no endpoint. Use LocalSentinels(endpoint=True), the marker trivet_sentinels(endpoint=True), "
     "--trivet-endpoint or `trivet run --endpoint`"
@@ -191,13 +192,25 @@ class LocalSentinels(BreakableGroup):
             yield
 
     def failover(self) -> Node:
-        """Let a replica take the place of the primary, as before maintenance. Return the new primary."""
+        """Let a replica take the place of the primary, as before maintenance. Return the new primary.
+
+        No acknowledged write is lost. If the primary cannot hand over, for example because a replica lags by three
+        seconds or more, this raises LocalServerError.
+        """
         old = self.primary
         sentinel = next((each for each in self._sentinels() if each.state == "running"), None)
         if sentinel is None:
             raise LocalServerError("no sentinel is running; restore() starts them again")
-        self._wait_until(lambda: self._pursue_failover(sentinel, old), [sentinel])
+        if self.backend.is_trivet:
+            self._wait_until(lambda: self._pursue_failover(sentinel, old), [sentinel])
+        else:
+            with self._patient_sentinels():
+                self._wait_until(lambda: self._hand_over(self._server(old)), [sentinel, self._server(old)])
         self._wait_until(lambda: f"{old} is still the primary" if self.primary.port == old.port else "", [sentinel])
+        with failing_as("the new primary does not answer"):
+            info = info_fields(self._server(self.primary).call("INFO", "replication")) if self.backend.is_trivet else {}
+        if info.get("last_switch") == "promotion" and info.get("replication_mode") != "sync":
+            raise LocalServerError(f"the sentinels have replaced {old.name} before it could hand over")
         self.wait_healthy()
         return self.primary
 
@@ -222,24 +235,34 @@ class LocalSentinels(BreakableGroup):
             if int(group["port"]) != old.port:
                 return ""
             if "failover_in_progress" not in group["flags"]:
-                self._order_failover(sentinel, self._server(old))
+                sentinel.call("SENTINEL", "FAILOVER", self.service_name, "COORDINATED")
         except (OSError, ErrorReply) as error:
             return str(error)
         return f"{old} is still the primary"
 
-    def _order_failover(self, sentinel: Server, old: Server) -> None:
+    def _hand_over(self, old: Server) -> str:
+        """Try a handover on Redis or Valkey. Return why the roles are unchanged, or an empty text."""
         others = [each for each in self.servers if each is not old and each.state == "running"]
         replicas = {each.address: each.call for each in others if not each.is_sentinel}
         try:
-            if needs_handover(old):
-                with self.environment.uninterrupted():
-                    hand_over(old.call, replicas, [each.call for each in others if each.is_sentinel], self.service_name)
-                return
-        except TimeoutError:
-            # A test that itself keeps a replica behind still gets its failover, with the losses that Redis has then.
-            if not (self._delays or (self._links and self._links.rules)):
-                raise
-        sentinel.call("SENTINEL", "FAILOVER", self.service_name)
+            old.call_all(*REHEARSAL)
+            with self.environment.uninterrupted():
+                hand_over(old.call, replicas, [each.call for each in others if each.is_sentinel], self.service_name)
+        except (OSError, ErrorReply) as error:
+            return f"{old.name} cannot hand over: {error}"
+        return ""
+
+    @contextlib.contextmanager
+    def _patient_sentinels(self) -> Iterator[None]:
+        """Keep the sentinels from taking a primary that pauses its writes for failed: their failover loses writes."""
+        name, option = self.service_name, "down-after-milliseconds"
+        with failing_as("a sentinel does not take its timeout"), contextlib.ExitStack() as stack:
+            for sentinel in self._sentinels():
+                if sentinel.state == "running":
+                    before = pairs(sentinel.call("SENTINEL", "MASTER", name))[option]
+                    stack.callback(sentinel.call, "SENTINEL", "SET", name, option, before)
+                    sentinel.call("SENTINEL", "SET", name, option, _PATIENT_DOWN_AFTER_MS)
+            yield
 
     def _launch(self) -> None:
         if not self._has_endpoint:
@@ -309,14 +332,3 @@ class LocalSentinels(BreakableGroup):
 
 def endpoint_port_of(group: BreakableGroup) -> int | None:
     return group.endpoint_port if isinstance(group, LocalSentinels) else None
-
-
-def needs_handover(node: Server) -> bool:
-    """Return whether hand_over() must and can protect the writes of a node. Raises OSError."""
-    if node.backend.is_trivet or node.state != "running":
-        return False
-    try:
-        node.call_all(*REHEARSAL)
-    except ErrorReply:
-        return False
-    return True

@@ -136,6 +136,8 @@ def _failover_flags(group: Group, failover: Failover | None, instance: Instance)
         yield "failover_in_progress"
         if failover.is_forced:
             yield "force_failover"
+        if failover.is_coordinated:
+            yield "coordinated_failover"
     if instance is failover.promoted and failover.state is not FailoverState.SELECT_REPLICA:
         yield "promoted"
     if isinstance(instance, Node) and instance.reconfiguration in _RECONFIGURATION_FLAGS:

@@ -10,7 +10,7 @@ from trivet_sentinel.commands.reports import Fields
 from trivet_sentinel.commands.state import NO_SUCH_GROUP, Client, Command, Server, no_subcommand, text
 from trivet_sentinel.config.options import BadOption, port_number
 from trivet_sentinel.config.state_file import check_host, check_new_name, positive_quorum
-from trivet_sentinel.machine import clusters, election, failover, groups, voters
+from trivet_sentinel.machine import clusters, election, failover, groups, handover, voters
 from trivet_sentinel.machine.record import active
 from trivet_sentinel.machine.selection import select_replica, synchronizes_soon
 from trivet_sentinel.machine.state import Group, Sentinel, Settings
@@ -138,17 +138,23 @@ def _check_quorum(server: Server, client: Client, arguments: list[bytes]) -> Non
 
 
 def _failover(server: Server, client: Client, arguments: list[bytes]) -> None:
+    if len(arguments) > 4:
+        client.reply.error(errors.wrong_arity("sentinel|failover"))
+        return
     group = _find_group(server, client, arguments[2])
     if group is None:
         return
-    if group.failover is not None and not failover.is_stuck_in_election(server.sentinel, group):
+    sentinel, is_coordinated = server.sentinel, len(arguments) == 4
+    if is_coordinated and arguments[3].lower() != b"coordinated":
+        client.reply.error(b"ERR Unknown failover option specified")
+    elif group.failover is not None and not failover.is_stuck_in_election(sentinel, group):
         client.reply.error(b"INPROG Failover already in progress")
-    elif select_replica(server.sentinel, group, is_forced=True) is None and not synchronizes_soon(
-        server.sentinel, group
-    ):
+    elif is_coordinated and not handover.can_take_part(group.primary):
+        client.reply.error(b"NOGOODPRIMARY Primary does not support FAILOVER command")
+    elif select_replica(sentinel, group, is_forced=True) is None and not synchronizes_soon(sentinel, group):
         client.reply.error(b"NOGOODSLAVE No suitable replica to promote")
     else:
-        failover.force(server.sentinel, group)
+        failover.start_manually(sentinel, group, is_coordinated=is_coordinated)
         client.reply.ok()
 
 
@@ -219,11 +225,11 @@ SUBCOMMANDS: Final = (
     *settings.SUBCOMMANDS,
     Command(
         "sentinel|failover",
-        3,
+        -3,
         _failover,
-        "Start a failover without the votes of other sentinels",
+        "Start a failover. With COORDINATED it needs votes, and gives up rather than lose writes",
         _ADMIN,
-        usage=_NAME,
+        usage=f"{_NAME} [COORDINATED]",
     ),
     Command(
         "sentinel|get-master-addr-by-name", 3, _get_address, "Return the address of a primary", _ADMIN, usage=_NAME

@@ -139,13 +139,15 @@ def is_stuck_in_election(sentinel: Sentinel, group: Group) -> bool:
     )
 
 
-def force(sentinel: Sentinel, group: Group) -> None:
-    """Start a failover without votes (SENTINEL FAILOVER)."""
+def start_manually(sentinel: Sentinel, group: Group, *, is_coordinated: bool = False) -> None:
+    """Start SENTINEL FAILOVER. A coordinated one needs votes: a majority may have replaced the primary already."""
     sentinel.log(f"Executing user requested FAILOVER of '{group.name}'")
     group.wait = None
     if group.failover is not None:
         _abort(sentinel, group, "-failover-abort-not-elected")
-    election.start(sentinel, group, is_forced=True)
+    election.start(sentinel, group, is_forced=not is_coordinated)
+    assert group.failover is not None
+    group.failover.is_coordinated = is_coordinated
     sentinel.request_review(group)
 
 
@@ -209,7 +211,7 @@ def _stays_primary(group: Group, failover: Failover) -> bool:
     """
     primary = group.primary
     return (
-        not failover.is_forced
+        not failover.is_manual
         and not failover.is_invited
         and not failover.is_succession
         and primary.down_since_ms is None
@@ -229,7 +231,7 @@ def _select_replica(sentinel: Sentinel, group: Group, failover: Failover) -> Non
     replica = select_replica(sentinel, group, is_forced=accepts_loss)
     if replica is None:
         deadline = failover.started_ms + min(SYNC_WAIT_MS, group.settings.failover_timeout_ms)
-        if failover.is_forced and sentinel.now_ms < deadline and synchronizes_soon(sentinel, group):
+        if failover.is_manual and sentinel.now_ms < deadline and synchronizes_soon(sentinel, group):
             # Each INFO of a replica leads to another call.
             sentinel.wake_at(deadline)
         else:
@@ -238,7 +240,7 @@ def _select_replica(sentinel: Sentinel, group: Group, failover: Failover) -> Non
     failover.promoted, failover.selected_offset = replica, replica.offset
     failover.selected_copy = copy = copies.judge(sentinel, group, replica)
     failover.is_succession = replica is successors.find(sentinel, group)
-    if failover.is_forced:
+    if failover.is_manual:
         # The time for the promotion begins after the wait.
         failover.started_ms = sentinel.now_ms
     sentinel.announce_instance("+selected-slave", group, replica)
@@ -263,8 +265,11 @@ def _send_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> Non
         replica.info_sent_ms = None
         _enter(sentinel, group, FailoverState.WAIT_PROMOTION, replica)
         return
-    if failover.is_invited or (failover.is_forced and handover.is_possible(group, replica)):
+    if failover.is_invited or (failover.is_manual and handover.is_possible(group, replica)):
         failover.handover = Handover(sentinel.now_ms, group.history_id)
+    elif failover.is_coordinated:
+        _abort(sentinel, group, "-failover-abort-no-good-slave")
+        return
     if failover.handover is not None or _promote(sentinel, group, failover, replica):
         failover.promotion_sent_ms = sentinel.now_ms
         replica.info_sent_ms = None
@@ -287,7 +292,7 @@ def _wait_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> Non
 
 
 def _wait_handover(sentinel: Sentinel, group: Group, failover: Failover, request: Handover, replica: Node) -> None:
-    """Continue the handover. If the primary cannot take part, only SENTINEL FAILOVER goes on without it."""
+    """Continue the handover. If the primary cannot take part, only a forced failover goes on without it."""
     sentinel.wake_at(sentinel.now_ms + HANDOVER_RECHECK_MS)
     timeout_ms = _promotion_timeout_ms(group)
     obstacle = handover.obstacle(sentinel, group, request, failover.started_ms, timeout_ms)

@@ -12,6 +12,7 @@ from trivet_sentinel.machine import links, orders
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.state import Failover, Group, Handover, Node, Sentinel
 from trivet_wire.host.steps import declare_step
+from trivet_wire.reply_parsing import info_fields
 
 _RETRY_MS: Final = 200
 # A primary repeats its request ten times a second.
@@ -38,6 +39,11 @@ def receive_request(sentinel: Sentinel, run_id: str) -> None:
                 group.handover_since_ms = sentinel.now_ms
             group.handover_until_ms = sentinel.now_ms + _REQUEST_VALID_MS
         sentinel.request_review(group)
+
+
+def can_take_part(primary: Node) -> bool:
+    """Return whether the primary is connected, and has reported its role."""
+    return primary.link.is_open and primary.down_since_ms is None and primary.role == "master"
 
 
 def is_possible(group: Group, replica: Node) -> bool:
@@ -85,6 +91,9 @@ def ask_if_due(sentinel: Sentinel, group: Group, handover: Handover, replica: No
         target = replica.listed_as or sentinel.announced_address(replica.address)
         # The primary must give up before this sentinel does.
         timeout_ms = max(1, (deadline_ms - sentinel.now_ms) * 3 // 4)
+        if "trivet_version" not in info_fields(group.primary.info_text):
+            # In a pause of Redis, the PING of another sentinel waits behind its PUBLISH. The primary would seem down.
+            timeout_ms = min(timeout_ms, max(1, group.settings.down_after_ms // 2))
         request = ("FAILOVER", "TO", target.host, str(target.port), "TIMEOUT", str(timeout_ms))
         is_sent = links.send(sentinel, group.primary.link, request, answered)
     if is_sent:

@@ -338,6 +338,8 @@ class Failover:
     is_forced: bool = False
     # The primary has asked for it.
     is_invited: bool = False
+    # SENTINEL FAILOVER COORDINATED has asked for it.
+    is_coordinated: bool = False
     # A replica has taken over already: see successors.py.
     is_succession: bool = False
     handover: Handover | None = None
@@ -346,6 +348,10 @@ class Failover:
     selected_offset: int = 0
     selected_copy: Copy = Copy.CURRENT
     promotion_sent_ms: int | None = None
+
+    @property
+    def is_manual(self) -> bool:
+        return self.is_forced or self.is_coordinated
 
     @property
     def replica(self) -> Node:

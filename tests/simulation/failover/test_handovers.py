@@ -17,6 +17,8 @@ from tests.simulation.operating import (
     logged_at,
     send,
 )
+from trivet_deploy import LocalSentinels
+from trivet_deploy.errors import LocalServerError
 from trivet_deploy.internal.selftest.system import GROUP, Deployment
 from trivet_deploy.model.info import pairs
 
@@ -54,10 +56,10 @@ def replaced_under_writes(system):
     assert int(system.call(primary_of(system), "GET", KEY)) == writer.acknowledged[-1]
 
 
-def request_failover(system, primary):
+def request_failover(system, primary, *options):
     groups = map(pairs, system.call(system.sentinels[0], "SENTINEL", "MASTERS"))
     (name,) = [fields["name"] for fields in groups if fields["ip"] == primary.address]
-    demand(system, system.sentinels[0], "SENTINEL", "FAILOVER", name)
+    demand(system, system.sentinels[0], "SENTINEL", "FAILOVER", name, *options)
 
 
 @pytest.mark.parametrize("shape", [CLUSTER, WATCHED_CLUSTER, GROUP_OF_THREE], ids=str)
@@ -78,6 +80,64 @@ def test_sentinel_failover_loses_no_write(simulate, shape):
         system.world.run(2000)
 
 
+@pytest.mark.parametrize("mode", ["async", "sync"])
+@pytest.mark.parametrize("shards", [0, 2])
+def test_a_coordinated_failover_loses_no_write(simulate, shards, mode):
+    system = simulate(attrs.evolve(GROUP_OF_THREE, shards=shards, mode=mode))
+    for _ in range(2):
+        with replaced_under_writes(system) as old:
+            request_failover(system, old, "coordinated")
+        system.world.run(2000)
+
+
+@pytest.mark.parametrize("mode", ["async", "sync"])
+@pytest.mark.parametrize("shards", [0, 2])
+@pytest.mark.parametrize("cut_off", ["primary", "sentinel"])
+@pytest.mark.release(but_every=5)
+def test_a_coordinated_failover_that_fails_changes_nothing(simulate, shards, mode, cut_off):
+    system = simulate(attrs.evolve(GROUP_OF_THREE, shards=shards, mode=mode))
+    (old, *replicas), (leader, *voters) = system.shards[0], system.sentinels
+    system.world.run(200)
+    heal = system.world.cut([old], [leader, *replicas]) if cut_off == "primary" else system.world.cut([leader], voters)
+    request_failover(system, old, "COORDINATED")
+    system.world.run(12_000)
+    assert logged_at(leader, "-failover-abort")
+    heal()
+    system.world.run(20_000)
+    assert primary_of(system) is old
+    with replaced_under_writes(system):
+        request_failover(system, old, "COORDINATED")
+
+
+def test_a_coordinated_failover_has_the_errors_of_valkey(simulate):
+    def answer(*words):
+        return str(system.call(system.sentinels[0], "SENTINEL", "FAILOVER", *words))
+
+    system = simulate(WATCHED_PAIR)
+    old, new = system.nodes
+    assert answer("other", "a", "b") == "ERR wrong number of arguments for 'sentinel|failover' command"
+    assert answer("other", "a") == "ERR No such master with that name"
+    assert answer(GROUP, "a") == "ERR Unknown failover option specified"
+    system.world.cut([old], system.sentinels)
+    request_failover(system, old, "COORDINATED")
+    assert answer(GROUP, "COORDINATED") == "INPROG Failover already in progress"
+    system.world.network.heal()
+    old.kill()
+    system.world.run(6000)
+    assert answer(GROUP, "COORDINATED") == "NOGOODPRIMARY Primary does not support FAILOVER command"
+    assert not new.is_primary
+
+
+def test_sentinels_soon_subscribe_again_after_a_promotion(simulate):
+    system = simulate(WATCHED_PAIR)
+    old, new = system.nodes
+    system.world.run(11_000)
+    request_failover(system, old)
+    system.world.run(500)
+    assert new.is_primary
+    assert system.call(new, "PUBSUB", "NUMSUB", "__sentinel__:hello")[1] == 1
+
+
 @pytest.mark.parametrize("obstacle", ["no right to send FAILOVER", "no masterauth"])
 def test_sentinel_failover_replaces_a_primary_that_cannot_hand_over(simulate, obstacle):
     settings = {**PAIR.settings, "requirepass": "secret", "masterauth": "secret"}
@@ -88,6 +148,9 @@ def test_sentinel_failover_replaces_a_primary_that_cannot_hand_over(simulate, ob
     replies = send(system, old, ("AUTH", "secret"), changes.get(obstacle, ("ACL", "SETUSER", "default", "-failover")))
     system.world.run(200)
     assert [reply for reply, _ in replies] == [b"OK", b"OK"]
+    request_failover(system, old, "COORDINATED")
+    system.world.run(6000)
+    assert primary_of(system) is old
     request_failover(system, old)
     system.expect(lambda: logged_at(system.sentinels[0], "+switch-master"), "a failover")
     assert new.is_primary
@@ -256,3 +319,11 @@ def test_the_primary_serves_again_if_the_invited_member_reaches_no_sentinel(simu
     system.world.run(2000)
     assert primary_of(system) is primary
     assert not writer.has_ended
+
+
+def test_the_kit_raises_if_the_primary_is_replaced_without_a_handover():
+    with LocalSentinels(server="simulated") as group:
+        old = group.primary
+        group.partition(old)
+        with pytest.raises(LocalServerError, match="before it could hand over"):
+            group.failover()

@@ -150,7 +150,7 @@ class RunningTarget(Target):
         self._breaking(process).restart()
         self._broken.discard(process)
 
-    def needs_handover(self, primary: Process) -> bool:
+    def needs_handover(self) -> bool:
         return self._system.has_other_sentinels and self._system.handover_obstacle is None
 
     def shard_of(self, slot: int) -> int:

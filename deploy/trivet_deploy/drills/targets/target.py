@@ -18,7 +18,7 @@ from trivet_deploy.servers.launcher.plan import PRIMARY_NAME
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.group import plan_of
 from trivet_deploy.testing.lending import Lender
-from trivet_deploy.testing.standalone import endpoint_port_of, needs_handover
+from trivet_deploy.testing.standalone import endpoint_port_of
 from trivet_wire.addresses import Address
 from trivet_wire.units import MS_PER_S
 
@@ -131,8 +131,8 @@ class Target(ABC):
         """Start a server again. If it runs, end it cleanly first."""
 
     @abstractmethod
-    def needs_handover(self, primary: Process) -> bool:
-        """Return whether SENTINEL FAILOVER alone would lose writes, and the drill may prevent that. Raises OSError."""
+    def needs_handover(self) -> bool:
+        """Return whether SENTINEL FAILOVER alone would lose writes, and the drill may prevent that."""
 
     def address_for_clients(self, process: Process) -> Address:
         """Return the address that a server announces."""
@@ -208,8 +208,8 @@ class GroupTarget(Target):
     def restart(self, process: Process) -> None:
         self.group.restart(port_of(process))
 
-    def needs_handover(self, primary: Process) -> bool:
-        return needs_handover(next(each for each in self.group.servers if each.name == primary.name))
+    def needs_handover(self) -> bool:
+        return not self.group.backend.is_trivet
 
     def shard_of(self, slot: int) -> int:
         return shard_of(slot, self.shards)

@@ -15,7 +15,9 @@ from redis.retry import Retry
 from tests.support.processes import call, wait_until
 from tests.support.tools import newer_server
 from trivet_deploy import LocalSentinels
+from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.handover import hand_over
+from trivet_deploy.model.info import pairs
 from trivet_wire.connection import ErrorReply
 
 pytestmark = [pytest.mark.long, pytest.mark.needs("redis-server")]
@@ -92,30 +94,24 @@ def test_ctrl_c_waits_for_the_handover():
         drill(group, "--yes", prelude=CTRL_C_IN_THE_PAUSE, status=130)
 
 
-def test_the_kit_loses_no_write_of_a_late_replica():
-    with LocalSentinels(down_after_ms=5000, server="redis-server") as group, failover_without_loss(group):
-        group.slow_down(group.nodes[0], 400, group.nodes[1])
+def test_the_kit_loses_no_write_of_a_replica_that_lags_for_longer_than_down_after():
+    with LocalSentinels(down_after_ms=2000, server="redis-server") as group, failover_without_loss(group):
+        group.slow_down(group.nodes[0], 2200, group.nodes[1])
         group.failover()
+        settings = pairs(group.servers[-1].call("SENTINEL", "MASTER", group.service_name))
+        assert settings["down-after-milliseconds"] == "2000"
 
 
-@pytest.mark.release
-def test_the_kit_fails_over_to_a_replica_that_never_catches_up():
-    with LocalSentinels(1, 1, server="redis-server") as group, group.replicas_lagging(1500):
+@pytest.mark.parametrize(("server", "right"), [("trivet", "failover"), ("redis-server", "replicaof")])
+def test_the_kit_raises_if_the_primary_cannot_hand_over(server, right, monkeypatch):
+    with LocalSentinels(1, 1, 30_000, server=server) as group:
         old, replica, _ = group.servers
-        stop = threading.Event()
-
-        def write():
-            while not stop.wait(0.02):
-                with suppress(OSError, ErrorReply):
-                    old.call("INCR", "n")
-
-        old.call("INCR", "n")
-        with ThreadPoolExecutor(1) as pool:
-            pool.submit(write)
-            try:
-                assert group.failover().port == replica.address.port
-            finally:
-                stop.set()
+        old.call("ACL", "SETUSER", "default", f"-{right}")
+        with monkeypatch.context() as patch:
+            patch.setattr(group.backend, "timeout_s", 2)
+            with pytest.raises(LocalServerError):
+                group.failover()
+        assert (old.call("INCR", "n"), replica.call("ROLE")[0]) == (1, b"slave")
 
 
 def test_a_failed_handover_leaves_the_primary_writable():
