@@ -51,7 +51,8 @@ def tick(state: ClusterState) -> None:
         candidacy.request_at_ms = state.now_ms + _unit_ms(state)
         if candidacy.timeout_at_ms == NEVER:
             _request_votes(state)
-        else:
+        elif candidacy.forced or rank(state) == 0:
+            # A replica with less data must not take a vote that becomes free before the best one asks again.
             _repeat_request(state)
 
 
