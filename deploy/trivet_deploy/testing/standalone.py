@@ -194,18 +194,21 @@ class LocalSentinels(BreakableGroup):
     def failover(self) -> Node:
         """Let a replica take the place of the primary, as before maintenance. Return the new primary.
 
-        No acknowledged write is lost. If the primary cannot hand over, for example because a replica lags by three
-        seconds or more, this raises LocalServerError.
+        No acknowledged write is lost. If the primary cannot hand over, for example because a replica lags by several
+        seconds, this raises LocalServerError.
         """
         old = self.primary
         sentinel = next((each for each in self._sentinels() if each.state == "running"), None)
         if sentinel is None:
             raise LocalServerError("no sentinel is running; restore() starts them again")
-        if self.backend.is_trivet:
-            self._wait_until(lambda: self._pursue_failover(sentinel, old), [sentinel])
-        else:
-            with self._patient_sentinels():
-                self._wait_until(lambda: self._hand_over(self._server(old)), [sentinel, self._server(old)])
+        with contextlib.nullcontext() if self.backend.is_trivet else self._patient_sentinels():
+            try:
+                self._wait_until(lambda: self._pursue_failover(sentinel, old), [sentinel])
+            except LocalServerError:
+                # The last attempt must not change the roles after the error.
+                self._wait_until(lambda: self._pursue_failover(sentinel, old, may_begin=False), [sentinel])
+                if self.primary.port == old.port or not self.backend.is_trivet:
+                    raise
         self._wait_until(lambda: f"{old} is still the primary" if self.primary.port == old.port else "", [sentinel])
         with failing_as("the new primary does not answer"):
             info = info_fields(self._server(self.primary).call("INFO", "replication")) if self.backend.is_trivet else {}
@@ -225,32 +228,32 @@ class LocalSentinels(BreakableGroup):
         finally:
             self._set_periods(10_000)
 
-    def _pursue_failover(self, sentinel: Server, old: Node) -> str:
-        """Ask a sentinel for a failover, unless one runs. Return why `old` is still its primary, or an empty text.
+    def _pursue_failover(self, sentinel: Server, old: Node, *, may_begin: bool = True) -> str:
+        """Begin a failover of `old`, unless one runs or has replaced it. Return what to wait for, or an empty text.
 
         Soon after a replica has connected, the sentinel can refuse the failover, or give it up.
         """
         try:
             group = pairs(sentinel.call("SENTINEL", "MASTER", self.service_name))
-            if int(group["port"]) != old.port:
+            is_running = "failover_in_progress" in group["flags"]
+            if int(group["port"]) != old.port or not (is_running or may_begin):
                 return ""
-            if "failover_in_progress" not in group["flags"]:
-                sentinel.call("SENTINEL", "FAILOVER", self.service_name, "COORDINATED")
-        except (OSError, ErrorReply) as error:
-            return str(error)
-        return f"{old} is still the primary"
-
-    def _hand_over(self, old: Server) -> str:
-        """Try a handover on Redis or Valkey. Return why the roles are unchanged, or an empty text."""
-        others = [each for each in self.servers if each is not old and each.state == "running"]
-        replicas = {each.address: each.call for each in others if not each.is_sentinel}
-        try:
-            old.call_all(*REHEARSAL)
-            with self.environment.uninterrupted():
-                hand_over(old.call, replicas, [each.call for each in others if each.is_sentinel], self.service_name)
+            if not is_running:
+                self._order_failover(sentinel, self._server(old))
         except (OSError, ErrorReply) as error:
             return f"{old.name} cannot hand over: {error}"
-        return ""
+        return f"{old.name} has not handed over"
+
+    def _order_failover(self, sentinel: Server, old: Server) -> None:
+        if self.backend.is_trivet:
+            sentinel.call("SENTINEL", "FAILOVER", self.service_name, "COORDINATED")
+            return
+        others = [each for each in self.servers if each is not old and each.state == "running"]
+        replicas = {each.address: each.call for each in others if not each.is_sentinel}
+        old.require_running()
+        old.call_all(*REHEARSAL)
+        with self.environment.uninterrupted():
+            hand_over(old.call, replicas, [each.call for each in others if each.is_sentinel], self.service_name)
 
     @contextlib.contextmanager
     def _patient_sentinels(self) -> Iterator[None]:
@@ -260,8 +263,10 @@ class LocalSentinels(BreakableGroup):
             for sentinel in self._sentinels():
                 if sentinel.state == "running":
                     before = pairs(sentinel.call("SENTINEL", "MASTER", name))[option]
-                    stack.callback(sentinel.call, "SENTINEL", "SET", name, option, before)
-                    sentinel.call("SENTINEL", "SET", name, option, _PATIENT_DOWN_AFTER_MS)
+                    # Otherwise another thread has set it, and will restore it.
+                    if int(before) != _PATIENT_DOWN_AFTER_MS:
+                        stack.callback(sentinel.call, "SENTINEL", "SET", name, option, before)
+                        sentinel.call("SENTINEL", "SET", name, option, _PATIENT_DOWN_AFTER_MS)
             yield
 
     def _launch(self) -> None:

@@ -145,13 +145,18 @@ def _failover(server: Server, client: Client, arguments: list[bytes]) -> None:
     if group is None:
         return
     sentinel, is_coordinated = server.sentinel, len(arguments) == 4
+    usable = election.usable_voters(sentinel, group)
     if is_coordinated and arguments[3].lower() != b"coordinated":
         client.reply.error(b"ERR Unknown failover option specified")
     elif group.failover is not None and not failover.is_stuck_in_election(sentinel, group):
         client.reply.error(b"INPROG Failover already in progress")
     elif is_coordinated and not handover.can_take_part(group.primary):
         client.reply.error(b"NOGOODPRIMARY Primary does not support FAILOVER command")
-    elif select_replica(sentinel, group, is_forced=True) is None and not synchronizes_soon(sentinel, group):
+    elif is_coordinated and (problem := election.majority_problem(group, usable)):
+        client.reply.error(f"NOQUORUM {usable} usable Sentinels. {problem}".encode())
+    elif select_replica(sentinel, group, is_forced=not is_coordinated) is None and (
+        is_coordinated or not synchronizes_soon(sentinel, group)
+    ):
         client.reply.error(b"NOGOODSLAVE No suitable replica to promote")
     else:
         failover.start_manually(sentinel, group, is_coordinated=is_coordinated)

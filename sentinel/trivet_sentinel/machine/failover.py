@@ -231,7 +231,7 @@ def _select_replica(sentinel: Sentinel, group: Group, failover: Failover) -> Non
     replica = select_replica(sentinel, group, is_forced=accepts_loss)
     if replica is None:
         deadline = failover.started_ms + min(SYNC_WAIT_MS, group.settings.failover_timeout_ms)
-        if failover.is_manual and sentinel.now_ms < deadline and synchronizes_soon(sentinel, group):
+        if failover.is_forced and sentinel.now_ms < deadline and synchronizes_soon(sentinel, group):
             # Each INFO of a replica leads to another call.
             sentinel.wake_at(deadline)
         else:

@@ -91,7 +91,7 @@ def ask_if_due(sentinel: Sentinel, group: Group, handover: Handover, replica: No
         target = replica.listed_as or sentinel.announced_address(replica.address)
         # The primary must give up before this sentinel does.
         timeout_ms = max(1, (deadline_ms - sentinel.now_ms) * 3 // 4)
-        if "trivet_version" not in info_fields(group.primary.info_text):
+        if group.peers and "trivet_version" not in info_fields(group.primary.info_text):
             # In a pause of Redis, the PING of another sentinel waits behind its PUBLISH. The primary would seem down.
             timeout_ms = min(timeout_ms, max(1, group.settings.down_after_ms // 2))
         request = ("FAILOVER", "TO", target.host, str(target.port), "TIMEOUT", str(timeout_ms))

@@ -327,3 +327,25 @@ def test_the_kit_raises_if_the_primary_is_replaced_without_a_handover():
         group.partition(old)
         with pytest.raises(LocalServerError, match="before it could hand over"):
             group.failover()
+
+
+def test_no_handover_follows_the_error_of_the_kit():
+    with LocalSentinels(server="simulated") as group:
+        old = group.primary
+        with group.replicas_lagging():
+            group.servers[0].call("SET", "last", "1")
+            with pytest.raises(LocalServerError, match="hand"):
+                group.failover()
+        group.environment.sleep(5)
+        assert group.primary == old
+        assert group.failover() != old
+
+
+def test_a_coordinated_failover_without_a_majority_is_refused(simulate):
+    system = simulate(attrs.evolve(PAIR, sentinels=3))
+    leader, *voters = system.sentinels
+    for voter in voters:
+        voter.kill()
+    system.world.run(6000)
+    assert str(system.call(leader, "SENTINEL", "FAILOVER", GROUP, "COORDINATED")).startswith("NOQUORUM 1 usable")
+    assert leader.state.current_epoch == 0
