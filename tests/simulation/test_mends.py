@@ -30,7 +30,7 @@ FOUND_AT = {
     "a blocked bus port": 54,
     "an empty primary in a cluster": 360,
     "an empty primary without a cluster": 27,
-    "SENTINEL FAILOVER during FAILOVER": 207,
+    "SENTINEL FAILOVER during FAILOVER": 939,
     "a full disk without sentinels": 2502,
     "a move to a distant shard": 864,
     "a slot that a replaced primary has left": 41_001_719,

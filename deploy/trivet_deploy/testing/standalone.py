@@ -194,7 +194,7 @@ class LocalSentinels(BreakableGroup):
     def failover(self) -> Node:
         """Let a replica take the place of the primary, as before maintenance. Return the new primary.
 
-        No acknowledged write is lost. If the primary cannot hand over, for example because a replica lags by several
+        No acknowledged write is lost. If the primary cannot hand over, for example because a replica lags by
         seconds, this raises LocalServerError.
         """
         old = self.primary

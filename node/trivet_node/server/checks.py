@@ -91,6 +91,7 @@ def check_invariants(server: Server) -> None:
     differences = (server.checks ^ _derived_checks(server)) & ~(_NOT_DERIVED | CHECK_GOOD_REPLICAS)
     assert differences == 0, f"a change of the checks {differences} was not reported"
     assert server.keyspace.report_expired == _has_receivers(server), "a change of the receivers was not reported"
+    assert server.call_depth > 0 or not server.propagation.has_substitute(), "the next write would not be propagated"
 
 
 def _derived_checks(server: Server) -> i64:

@@ -40,14 +40,17 @@ def call(server: Server, client: Client, command: Command, arguments: list[bytes
     begin_us = stopwatch.started_us
     server.call_depth += 1
     # The handler may select another database, but its changes are in this one.
-    database = client.database if server.propagation.enabled else None
+    database = client.database
+    was_propagating = server.propagation.enabled
     dirty = server.keyspace.dirty
     try:
         command.handler(server, client, arguments)
     except CommandError as error:
         client.reply.error(error.text)
-    if database is not None:
-        _propagate(server, client, arguments, database.index, server.keyspace.dirty != dirty)
+    # A command can also start the propagation, as a transaction with REPLICAOF NO ONE does. If it were left unfinished,
+    # its substitute would take the place of the next write.
+    if was_propagating or server.propagation.enabled:
+        _propagate(server, client, arguments, database.index, was_propagating and server.keyspace.dirty != dirty)
     server.call_depth -= 1
     command.calls += 1
     server.stats.commands_processed += 1

@@ -109,3 +109,19 @@ def test_messages_published_on_a_replica_stay_there() -> None:
     link.pump()
     assert primary.first.read_bytes() == b""
     assert replica.server.replication.history.offset == primary.server.replication.history.offset
+
+
+@pytest.mark.parametrize("inside", ["", "INCR n\n"])
+def test_no_write_is_kept_from_the_stream_after_a_promotion_in_a_transaction(inside: str) -> None:
+    """Sentinels promote in this way. Without an append-only file, the transaction begins without any receiver."""
+    promoted, other, primary = ReplicationNode("R"), ReplicationNode("O"), ReplicationNode("P")
+    for replica in (promoted, other):
+        synchronized(replica, primary).cut()
+    promoted.run("CONFIG SET replica-read-only no")
+    offset = promoted.server.replication.history.offset
+    promoted.first.run_all(f"MULTI\nREPLICAOF NO ONE\n{inside}EXEC")
+    assert (promoted.server.replication.history.offset > offset) == bool(inside)
+    promoted.connect().run("SET first write")
+    synchronized(other, promoted)
+    assert promoted.first.info("stats")["sync_full"] == "0"
+    assert other.contents() == promoted.contents()
