@@ -34,7 +34,7 @@ class ScriptedWorld(World):
         return node
 
     def advance(self, duration_ms):
-        """Move the time of day of all nodes, and let them do their periodic work."""
+        """Move the clocks of all nodes, and let them do their periodic work."""
         for node in self.machines[1:]:
             node.advance(duration_ms)
         self.run(TICK_MS)
@@ -43,6 +43,9 @@ class ScriptedWorld(World):
 class _StandingClock(MachineClock):
     def unix_us(self):
         return (START_MS + self.offset_ms) * 1000
+
+    def monotonic_us(self):
+        return super().monotonic_us() + self.offset_ms * 1000
 
 
 class _Client(Connection):
