@@ -17,6 +17,8 @@ from trivet_wire.reply_parsing import info_fields
 _RETRY_MS: Final = 200
 # A primary repeats its request ten times a second.
 _REQUEST_VALID_MS: Final = 1000
+# A replica of Redis reports its offset only once a second, even if it has all writes.
+_LEAST_PAUSE_MS: Final = 1500
 # Errors that a retry does not change.
 _REFUSALS: Final = ("NOPERM", "ERR unknown command", "ERR FAILOVER not allowed", "ERR Master is down")
 
@@ -93,7 +95,7 @@ def ask_if_due(sentinel: Sentinel, group: Group, handover: Handover, replica: No
         timeout_ms = max(1, (deadline_ms - sentinel.now_ms) * 3 // 4)
         if group.peers and "trivet_version" not in info_fields(group.primary.info_text):
             # In a pause of Redis, the PING of another sentinel waits behind its PUBLISH. The primary would seem down.
-            timeout_ms = min(timeout_ms, max(1, group.settings.down_after_ms // 2))
+            timeout_ms = min(timeout_ms, max(_LEAST_PAUSE_MS, group.settings.down_after_ms // 2))
         request = ("FAILOVER", "TO", target.host, str(target.port), "TIMEOUT", str(timeout_ms))
         is_sent = links.send(sentinel, group.primary.link, request, answered)
     if is_sent:
