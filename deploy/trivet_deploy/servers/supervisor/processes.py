@@ -33,6 +33,9 @@ _LOOK_INTERVAL_S = 0.5
 _LINE_INTERVAL_S = 2.0
 # A server can answer a request just before it handles the signal.
 _ANSWERS_FOR_REFUSAL = 3
+# A node logs this after its append-only file is switched on, and Redis also after each full synchronization.
+_PASSING_REFUSAL = b"Writing initial AOF, can't exit."
+_LOG_END_BYTES = 4096
 _WAIT_INTERVAL_S = 0.002
 # A process can be watched for days.
 _WATCH_INTERVAL_S = 0.2
@@ -265,10 +268,18 @@ class _Stop:
         if answer is Answer.REWRITES and self._rewrite_advances(passed_s):
             self._refusals = 0
             return "writes its append-only file"
-        if answer is Answer.SERVES and self._rewrite_s:
+        if (answer is Answer.SERVES and self._rewrite_s) or (answer is not Answer.REWRITES and self._has_refused()):
             self._rewrite_s = 0
             self.process.send_signal(signal.SIGTERM)
         return "waits for its replicas" if answer is Answer.WAITS_FOR_REPLICAS else None
+
+    def _has_refused(self) -> bool:
+        """Return whether the log shows that SIGTERM must be repeated. A second one would end a proxy too early."""
+        path = None if self._files else self.process.output_path()
+        with contextlib.suppress(OSError), open(path or os.devnull, "rb") as log:
+            log.seek(max(0, log.seek(0, os.SEEK_END) - _LOG_END_BYTES))
+            return _PASSING_REFUSAL in log.read()
+        return False
 
     def _rewrite_advances(self, passed_s: float) -> bool:
         """Return whether a child has written more than ever before, within the patience. Failed attempts do not."""

@@ -61,6 +61,9 @@ class _Process:
             # A final save blocks the runner. This call waits for it, so that its time does not count.
             if not self.is_running() or not self.backend.runner.call(self.is_running):
                 return
+            if isinstance(self.machine, GroupNode):
+                # A node refuses to end before its first append-only file is complete.
+                self.backend.runner.call(self.machine.terminate)
         self.kill()
         raise LocalServerError(f"{self.machine.name} was killed after {_STOP_TIMEOUT_S} s without progress")
 

@@ -161,6 +161,26 @@ def test_down_waits_for_the_first_append_only_file(launcher):
     assert "1 keys" in checked(run_trivet("aof", launcher.home() / "appendonlydir"), 0)
 
 
+def test_down_repeats_its_signal_if_that_file_is_complete_before_it_asks(launcher, monkeypatch):
+    monkeypatch.setattr(processes, "_LOOK_INTERVAL_S", 3)
+    launcher.up("--set", "appendonly=no")
+    assert call(launcher.port, "SET", "only", "here") == b"OK"
+    assert call(launcher.port, "CONFIG", "SET", "rdb-key-save-delay", 1_000_000, "appendonly", "yes") == b"OK"
+    launcher.down()
+    assert "1 keys" in checked(run_trivet("aof", launcher.home() / "appendonlydir"), 0)
+
+
+@pytest.mark.parametrize(
+    "kind", ["trivet", "embedded", pytest.param("redis-server", marks=pytest.mark.needs("redis-server"))]
+)
+def test_the_kit_restarts_a_node_that_writes_its_first_append_only_file(kind):
+    with LocalServer(server=kind, settings={"appendonly": "no", "save": "3600 1"}) as server:
+        assert call(server.port, "SET", "only", "here") == b"OK"
+        assert call(server.port, "CONFIG", "SET", "rdb-key-save-delay", 900_000, "appendonly", "yes") == b"OK"
+        server.restart()
+        assert call(server.port, "GET", "only") == b"here"
+
+
 @pytest.mark.linux("a full disk")
 def test_the_kit_restarts_a_node_on_a_full_disk_with_its_data():
     with LocalServer(settings={"appendonly": "no", "save": "3600 1"}) as server:
