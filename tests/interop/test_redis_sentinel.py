@@ -200,17 +200,18 @@ def test_a_failover_on_command_is_followed_by_the_other_kind(tmp_path: Path, com
         wait_until(lambda: replica_of(servers[0]) == primary_port(observer), 30, "the old primary follows")
 
 
-def test_a_handover_waits_for_the_next_report_of_a_replica_of_redis(tmp_path: Path) -> None:
-    """It reports once a second, which is more than half of down-after here."""
+@pytest.mark.parametrize(("options", "pause_ms"), [((), 1500), (("COORDINATED",), DOWN_AFTER_MS // 2)])
+def test_a_handover_waits_for_the_next_report_of_a_replica_of_redis(tmp_path, options, pause_ms):
+    """It reports once a second. So long a pause can look like a failure here, which COORDINATED must not risk."""
     with replicated(tmp_path) as servers, watched(tmp_path, servers[0], "tt") as sentinels:
         servers[0].call("CONFIG", "SET", "slowlog-log-slower-than", 0, "slowlog-max-len", 100_000)
-        assert sentinels[0].call("SENTINEL", "FAILOVER", GROUP) == b"OK"
+        assert sentinels[0].call("SENTINEL", "FAILOVER", GROUP, *options) == b"OK"
 
         def timeouts_ms():
             requests = [entry[3] for entry in servers[0].call("SLOWLOG", "GET", -1)]
             return [int(request[-1]) for request in requests if request[:2] == [b"FAILOVER", b"TO"]]
 
-        assert wait_until(timeouts_ms, 20, "the sentinel asks the primary")[-1] == 1500
+        assert wait_until(timeouts_ms, 20, "the sentinel asks the primary")[-1] == pause_ms
 
 
 def test_a_coordinated_failover_does_not_make_redis_seem_down(tmp_path: Path) -> None:

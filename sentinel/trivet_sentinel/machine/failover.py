@@ -266,7 +266,7 @@ def _send_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> Non
         _enter(sentinel, group, FailoverState.WAIT_PROMOTION, replica)
         return
     if failover.is_invited or (failover.is_manual and handover.is_possible(group, replica)):
-        failover.handover = Handover(sentinel.now_ms, group.history_id)
+        failover.handover = Handover(sentinel.now_ms, group.history_id, failover.is_coordinated)
     elif failover.is_coordinated:
         _abort(sentinel, group, "-failover-abort-no-good-slave")
         return

@@ -95,7 +95,8 @@ def ask_if_due(sentinel: Sentinel, group: Group, handover: Handover, replica: No
         timeout_ms = max(1, (deadline_ms - sentinel.now_ms) * 3 // 4)
         if group.peers and "trivet_version" not in info_fields(group.primary.info_text):
             # In a pause of Redis, the PING of another sentinel waits behind its PUBLISH. The primary would seem down.
-            timeout_ms = min(timeout_ms, max(_LEAST_PAUSE_MS, group.settings.down_after_ms // 2))
+            least_ms = 1 if handover.is_coordinated else _LEAST_PAUSE_MS
+            timeout_ms = min(timeout_ms, max(least_ms, group.settings.down_after_ms // 2))
         request = ("FAILOVER", "TO", target.host, str(target.port), "TIMEOUT", str(timeout_ms))
         is_sent = links.send(sentinel, group.primary.link, request, answered)
     if is_sent:
