@@ -265,12 +265,14 @@ class _Stop:
             return f"saves its data, and has written {sum(self._files.values()) / 2**20:,.1f} MB"
         answer = self._ask(self.name)
         self._refusals = self._refusals + 1 if answer in (Answer.SERVES, Answer.REWRITES) else 0
-        if answer is Answer.REWRITES and self._rewrite_advances(passed_s):
+        has_refused = answer in (Answer.NONE, Answer.SERVES) and self._has_refused()
+        if has_refused or (answer is Answer.SERVES and self._rewrite_s):
+            self.process.send_signal(signal.SIGTERM)
+        if answer is Answer.SERVES:
+            self._rewrite_s = 0
+        elif (has_refused or answer is Answer.REWRITES) and self._rewrite_advances(passed_s):
             self._refusals = 0
             return "writes its append-only file"
-        if (answer is Answer.SERVES and self._rewrite_s) or (answer is not Answer.REWRITES and self._has_refused()):
-            self._rewrite_s = 0
-            self.process.send_signal(signal.SIGTERM)
         return "waits for its replicas" if answer is Answer.WAITS_FOR_REPLICAS else None
 
     def _has_refused(self) -> bool:
@@ -293,10 +295,10 @@ class _Stop:
 
 
 def _unfinished_files(pid: int) -> dict[Path, int]:
-    """Return the sizes of the files that a process is saving. Trivet and Redis name them `temp-PID.*`."""
+    """Return the sizes of the files that a process is saving. Their names are those of Redis."""
     try:
         paths = [Path(file.path) for file in psutil.Process(pid).open_files()]
-        return {path: path.stat().st_size for path in paths if re.match(r"temp-\d+\.", path.name)}
+        return {path: path.stat().st_size for path in paths if re.match(r"temp-(rewriteaof-)?\d+\.", path.name)}
     except (psutil.Error, OSError):
         return {}
 

@@ -181,6 +181,20 @@ def test_the_kit_restarts_a_node_that_writes_its_first_append_only_file(kind):
         assert call(server.port, "GET", "only") == b"here"
 
 
+@pytest.mark.usefixtures("_impatient")
+@pytest.mark.needs("redis-server")
+@pytest.mark.parametrize("advances", [True, False])
+def test_the_kit_waits_for_that_file_only_while_it_grows(advances):
+    settings = {"appendonly": "no", "save": "", "rdbcompression": "no"}
+    with LocalServer(server="redis-server", settings=settings) as server:
+        for key in range(60 if advances else 1):
+            assert call(server.port, "SETRANGE", key, 10_000, "x") == 10_001
+        delay_us = 100_000 if advances else 15_000_000
+        assert call(server.port, "CONFIG", "SET", "rdb-key-save-delay", delay_us, "appendonly", "yes") == b"OK"
+        with contextlib.nullcontext() if advances else pytest.raises(LocalServerError, match="without progress"):
+            server.restart()
+
+
 @pytest.mark.linux("a full disk")
 def test_the_kit_restarts_a_node_on_a_full_disk_with_its_data():
     with LocalServer(settings={"appendonly": "no", "save": "3600 1"}) as server:
