@@ -25,6 +25,7 @@ from trivet_wire.process import linux
 
 _LOG_TAIL_LINES = 15
 STOP_TIMEOUT_S = 10.0
+_PAUSE_TIMEOUT_S = 3.0
 # With the default shutdown-timeout, a node waits up to 10 s for a handover, and 10 s more for its replicas.
 PATIENCE_S = 30.0
 # A process that computes or waits for the disk gets this much longer: it may be in a long command, or in an fsync.
@@ -86,7 +87,12 @@ class ProcessId:
             raise LocalServerError(f"{name} {problem}")
 
     def pause(self) -> None:
+        """Send SIGSTOP, and wait for its effect. A process stops only when it next gets a processor."""
         self.send_signal(signal.SIGSTOP)
+        for _ in range(round(_PAUSE_TIMEOUT_S / _WAIT_INTERVAL_S)):
+            if self.is_paused() or not self.is_running():
+                return
+            time.sleep(_WAIT_INTERVAL_S)
 
     def resume(self) -> None:
         self.send_signal(signal.SIGCONT)

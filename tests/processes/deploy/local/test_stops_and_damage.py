@@ -107,6 +107,18 @@ def test_a_save_that_stands_still_is_ended_with_an_error(tmp_path, monkeypatch, 
         assert process.wait() == -signal.SIGKILL
 
 
+def test_a_pause_has_begun_when_the_call_returns():
+    with subprocess.Popen([sys.executable, "-S", "-c", "while True: pass"]) as child:
+        process = identify(child.pid)
+        try:
+            for _ in range(100):
+                process.pause()
+                assert process.is_paused()
+                process.resume()
+        finally:
+            child.kill()
+
+
 def test_a_death_during_the_save_is_an_error(tmp_path, monkeypatch):
     monkeypatch.setattr(processes, "_LINE_INTERVAL_S", 0)
     with saver(tmp_path, 600, "") as process:
