@@ -75,7 +75,8 @@ def test_a_save_point_comes_in_time(simulate, step_ms):
 
 
 def test_an_endless_script_can_be_killed(simulate, step_ms):
-    system, primary, _ = pair(simulate, busy_reply_threshold=100)
+    """The default threshold is five seconds, so one of the steps leads back to the script's start."""
+    system, primary, _ = pair(simulate)
     primary.script_ms = 5
     replies = send(system, primary, ("EVAL", "while true do end", 0))
     run_until_logged(system, primary, "Slow script")

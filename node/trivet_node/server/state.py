@@ -89,7 +89,7 @@ class Server:
     """The state of one node.
 
     `clock` is the node's clock; the default one stands still. Commands see the time `keyspace.now_ms`, in Unix
-    milliseconds. Somebody can set that time, so it is for data and reports: each wait or age uses `monotonic_ms`.
+    milliseconds. Somebody can set that time, so it is for data and reports: waits and ages use `monotonic_ms`.
     Only update_time() and set_time() move the two.
     """
 

@@ -19,6 +19,7 @@ def follow_jump(server: Server, jump_ms: int) -> None:
 
 
 def shorten_waits(server: Server, skipped_ms: int) -> None:
+    """Let the time that a test has skipped count for the waits that clients can see."""
     server.blocking.shorten_timeouts(skipped_ms)
     server.pauses.shorten(skipped_ms)
     server.bookmarks.stray_until_ms -= skipped_ms

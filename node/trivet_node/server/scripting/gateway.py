@@ -228,10 +228,10 @@ class ScriptGateway(Gateway):
         running_ms = self.running_ms()
         if running_ms >= _ENDED_BY_SIGNAL_MS and not self.has_written and server.drivers.process.has_end_signal():
             return _KILLED
-        threshold_ms = server.config.busy_reply_threshold
-        if threshold_ms <= 0 or running_ms < threshold_ms:
-            return b""
+        # A busy script stays busy, because `running_ms` can shrink again.
         if not self._is_busy:
+            if not 0 < server.config.busy_reply_threshold <= running_ms:
+                return b""
             self._is_busy = True
             self._turn_ends_us = 0
             set_check(server, CHECK_BUSY, True)
@@ -262,7 +262,7 @@ class ScriptGateway(Gateway):
 
     def running_ms(self) -> int:
         """Return for how long the script has been running."""
-        # The stopwatch reads the time of day. If that is set back, the script must still count as busy.
+        # The stopwatch reads the time of day. If that is set back by an hour, the script must still become busy.
         return abs(int(self._server.stopwatch.clock.now_ms() - self._began_us // US_PER_MS))
 
     def log_exception(self) -> None:
