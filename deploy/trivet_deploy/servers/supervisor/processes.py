@@ -34,7 +34,8 @@ _LOOK_INTERVAL_S = 0.5
 _LINE_INTERVAL_S = 2.0
 # A server can answer a request just before it handles the signal.
 _ANSWERS_FOR_REFUSAL = 3
-# A node logs this after its append-only file is switched on, and Redis also after each full synchronization.
+# A node logs this if SIGTERM comes while it writes its first append-only file. Redis also writes such a file after each
+# full synchronization.
 _PASSING_REFUSAL = b"Writing initial AOF, can't exit."
 _LOG_END_BYTES = 4096
 _WAIT_INTERVAL_S = 0.002
@@ -227,6 +228,9 @@ class _Stop:
         # The sizes of the files that the process was writing at the last look.
         self._files: dict[Path, int] = {}
         self._refusals = 0
+        # Earlier lines of the log can be those of an earlier process.
+        self._log = process.output_path()
+        self._log_start_bytes = _size_or_zero(self._log)
         # The greatest size of a new append-only file, and the time since it was reached; 0 without a rewrite.
         self._rewrite_bytes = 0
         self._rewrite_s = 0.0
@@ -272,7 +276,9 @@ class _Stop:
         answer = self._ask(self.name)
         self._refusals = self._refusals + 1 if answer in (Answer.SERVES, Answer.REWRITES) else 0
         has_refused = answer in (Answer.NONE, Answer.SERVES) and self._has_refused()
-        if has_refused or (answer is Answer.SERVES and self._rewrite_s):
+        # A node forgets a signal that it has refused. It needs another one once its append-only file is complete.
+        has_rewritten = answer is Answer.SERVES and self._rewrite_s > 0
+        if has_refused or has_rewritten:
             self.process.send_signal(signal.SIGTERM)
         if answer is Answer.SERVES:
             self._rewrite_s = 0
@@ -282,11 +288,14 @@ class _Stop:
         return "waits for its replicas" if answer is Answer.WAITS_FOR_REPLICAS else None
 
     def _has_refused(self) -> bool:
-        """Return whether the log shows that SIGTERM must be repeated. A second one would end a proxy too early."""
-        path = None if self._files else self.process.output_path()
-        with contextlib.suppress(OSError), open(path or os.devnull, "rb") as log:
-            log.seek(max(0, log.seek(0, os.SEEK_END) - _LOG_END_BYTES))
-            return _PASSING_REFUSAL in log.read()
+        """Return whether the log shows that the node has refused SIGTERM for the moment.
+
+        The signal is not repeated without this evidence, because a second one ends a proxy before it has drained.
+        """
+        if self._log is not None and not self._files:
+            with contextlib.suppress(OSError), self._log.open("rb") as log:
+                log.seek(max(self._log_start_bytes, log.seek(0, os.SEEK_END) - _LOG_END_BYTES))
+                return _PASSING_REFUSAL in log.read()
         return False
 
     def _rewrite_advances(self, passed_s: float) -> bool:
@@ -298,6 +307,13 @@ class _Stop:
         self._rewrite_s = passed_s if size > self._rewrite_bytes else self._rewrite_s + passed_s
         self._rewrite_bytes = max(size, self._rewrite_bytes)
         return self._rewrite_s < PATIENCE_S
+
+
+def _size_or_zero(path: Path | None) -> int:
+    try:
+        return 0 if path is None else path.stat().st_size
+    except OSError:
+        return 0
 
 
 def _unfinished_files(pid: int) -> dict[Path, int]:

@@ -31,7 +31,7 @@ from trivet_wire.units import MS_PER_S
 
 T = TypeVar("T")
 
-# A server that has not shut down after this time is killed.
+# A server that neither shuts down nor saves further keys for this long is killed.
 _STOP_TIMEOUT_S: Final = 30
 
 
@@ -54,15 +54,19 @@ class _Process:
         if self.is_running():
             self.resume()
             self.backend.runner.call(self.machine.terminate)
-        for _ in range(_STOP_TIMEOUT_S):
+        idle_s = most_keys = 0
+        while idle_s < _STOP_TIMEOUT_S:
             deadline_s = self.backend.monotonic_s() + 1
             while self.is_running() and self.backend.monotonic_s() < deadline_s:
                 self.backend.sleep(self.backend.poll_interval_s)
             # A final save blocks the runner. This call waits for it, so that its time does not count.
             if not self.is_running() or not self.backend.runner.call(self.is_running):
                 return
+            idle_s += 1
             if isinstance(self.machine, GroupNode):
                 # A node refuses to end before its first append-only file is complete.
+                if (keys := self.machine.server.snapshots.child.keys_done) > most_keys:
+                    idle_s, most_keys = 0, keys
                 self.backend.runner.call(self.machine.terminate)
         self.kill()
         raise LocalServerError(f"{self.machine.name} was killed after {_STOP_TIMEOUT_S} s without progress")

@@ -7,6 +7,7 @@ import subprocess
 import sys
 
 import pytest
+import redis
 
 from tests.support.commands import run_trivet
 from tests.support.forked_commands import run_forked
@@ -205,6 +206,31 @@ def test_the_kit_waits_for_that_file_only_while_it_grows(advances):
         assert call(server.port, "CONFIG", "SET", "rdb-key-save-delay", delay_us, "appendonly", "yes") == b"OK"
         with contextlib.nullcontext() if advances else pytest.raises(LocalServerError, match="without progress"):
             server.restart()
+
+
+@pytest.mark.parametrize("advances", [True, False])
+def test_the_kit_waits_for_that_file_of_a_simulated_node_only_while_it_grows(advances):
+    with LocalServer(server="simulated", settings={"appendonly": "no", "save": "3600 1"}) as server:
+        client = redis.Redis.from_url(server.url)
+        client.mset(dict.fromkeys(range(10), "x" * 300_000))
+        client.config_set("rdb-key-save-delay", 5_000_000 if advances else 100_000_000, "appendonly", "yes")
+        with contextlib.nullcontext() if advances else pytest.raises(LocalServerError, match="without progress"):
+            server.restart()
+            assert client.dbsize() == 10
+
+
+def test_a_refusal_in_the_log_of_an_earlier_process_is_no_progress(tmp_path, monkeypatch):
+    monkeypatch.setattr(processes, "PATIENCE_S", 0.2)
+    monkeypatch.setattr(processes, "_LINE_INTERVAL_S", 0)
+    monkeypatch.setattr(processes, "_LOOK_INTERVAL_S", 0.05)
+    (tmp_path / "log").write_text("Writing initial AOF, can't exit.\n")
+    hanging = "import signal, sys; signal.signal(signal.SIGTERM, signal.SIG_IGN); print(file=sys.stderr); input()"
+    pipes, lines = {"stdin": subprocess.PIPE, "stderr": subprocess.PIPE}, []
+    command = [sys.executable, "-S", "-c", hanging]
+    with (tmp_path / "log").open("a") as log, subprocess.Popen(command, stdout=log, **pipes) as child:
+        child.stderr.readline()
+        assert "without progress" in stop_all({"node": identify(child.pid)}, lines.append)["node"]
+    assert not [line for line in lines if "append-only file" in line]
 
 
 @pytest.mark.linux("a full disk")
