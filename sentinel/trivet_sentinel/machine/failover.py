@@ -266,7 +266,7 @@ def _send_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> Non
         _enter(sentinel, group, FailoverState.WAIT_PROMOTION, replica)
         return
     if failover.is_invited or (failover.is_manual and handover.is_possible(group, replica)):
-        failover.handover = Handover(sentinel.now_ms, group.history_id, failover.is_coordinated)
+        failover.handover = Handover(sentinel.now_ms, group.history_id)
     elif failover.is_coordinated:
         _abort(sentinel, group, "-failover-abort-no-good-slave")
         return
@@ -297,7 +297,7 @@ def _wait_handover(sentinel: Sentinel, group: Group, failover: Failover, request
     timeout_ms = _promotion_timeout_ms(group)
     obstacle = handover.obstacle(sentinel, group, request, failover.started_ms, timeout_ms)
     if not obstacle:
-        handover.ask_if_due(sentinel, group, request, replica, failover.started_ms + timeout_ms)
+        handover.ask_if_due(sentinel, group, failover, request, failover.started_ms + timeout_ms)
         return
     sentinel.log(f"{group.primary.address} cannot hand over: {obstacle}")
     handover.cancel(sentinel, group, failover)

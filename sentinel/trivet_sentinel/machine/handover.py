@@ -74,10 +74,11 @@ def obstacle(sentinel: Sentinel, group: Group, handover: Handover, started_ms: i
     return handover.error if handover.error.startswith(_REFUSALS) else ""
 
 
-def ask_if_due(sentinel: Sentinel, group: Group, handover: Handover, replica: Node, deadline_ms: int) -> None:
+def ask_if_due(sentinel: Sentinel, group: Group, failover: Failover, handover: Handover, deadline_ms: int) -> None:
     """Ask the nodes to change roles before `deadline_ms`, unless they have been asked without an error."""
     if handover.ask_at_ms is None or sentinel.now_ms < handover.ask_at_ms:
         return
+    replica = failover.replica
 
     def answered(reply: Reply) -> None:
         if isinstance(reply, Exception):
@@ -95,7 +96,7 @@ def ask_if_due(sentinel: Sentinel, group: Group, handover: Handover, replica: No
         timeout_ms = max(1, (deadline_ms - sentinel.now_ms) * 3 // 4)
         if group.peers and "trivet_version" not in info_fields(group.primary.info_text):
             # In a pause of Redis, the PING of another sentinel waits behind its PUBLISH. The primary would seem down.
-            least_ms = 1 if handover.is_coordinated else _LEAST_PAUSE_MS
+            least_ms = 1 if failover.is_coordinated else _LEAST_PAUSE_MS
             timeout_ms = min(timeout_ms, max(least_ms, group.settings.down_after_ms // 2))
         request = ("FAILOVER", "TO", target.host, str(target.port), "TIMEOUT", str(timeout_ms))
         is_sent = links.send(sentinel, group.primary.link, request, answered)

@@ -323,7 +323,6 @@ class Handover:
     ask_at_ms: int | None
     # The replication ID of the primary at the start.
     history_id: str
-    is_coordinated: bool
     error: str = ""
 
 
