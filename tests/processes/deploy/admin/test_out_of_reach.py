@@ -9,7 +9,9 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster_processes import start_node
-from tests.support.processes import HOST, TRIVET, ServerProcess, free_port, start_sentinel, wait_until
+from tests.support.commands import run_trivet
+from tests.support.processes import HOST, TRIVET, ServerProcess, call, free_port, start_sentinel, wait_until
+from trivet_deploy import LocalSentinels
 
 pytestmark = pytest.mark.long
 
@@ -58,6 +60,22 @@ def test_a_node_out_of_reach_is_unchecked_until_it_fails(site: Site) -> None:
     assert findings(site.outside[1]) == {"unchecked": unchecked}
     site.nodes[0].kill()
     wait_until(lambda: {"no-primary", "server-down"} <= findings(site.outside[1]).keys(), 30, "it is down")
+
+
+def test_the_failed_primary_is_down_just_after_a_promotion():
+    def is_down(node):
+        report = json.loads(run_trivet("cluster", "check", f"{HOST}:{replica.port}", "--json").stdout)
+        down = [each["problem"] for each in report["findings"] if each["rule"] == "server-down"]
+        return any(f"node {HOST}:{node.port}:" in problem for problem in down)
+
+    with LocalSentinels() as group:
+        primary = group.primary
+        [replica] = [node for node in group.nodes if node.role == "replica"]
+        # This call also does the imports, which would delay the next one.
+        assert not is_down(replica)
+        group.kill(primary)
+        wait_until(lambda: call(replica.port, "ROLE")[0] == b"master", 30, "the promotion")
+        assert is_down(primary)
 
 
 def test_sentinels_out_of_reach_are_unchecked(site: Site) -> None:
