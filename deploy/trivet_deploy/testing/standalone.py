@@ -195,7 +195,8 @@ class LocalSentinels(BreakableGroup):
         """Let a replica take the place of the primary, as before maintenance. Return the new primary.
 
         No acknowledged write is lost. If the primary cannot hand over, for example because a replica lags by
-        seconds, this raises LocalServerError.
+        seconds, this raises LocalServerError. It also raises that error if the primary is dead or out of reach,
+        although the sentinels may have replaced it by then.
         """
         old = self.primary
         sentinel = next((each for each in self._sentinels() if each.state == "running"), None)
