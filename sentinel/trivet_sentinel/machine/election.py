@@ -212,6 +212,8 @@ def _lose(sentinel: Sentinel, group: Group, delay_ms: int) -> None:
 def abort_failover(sentinel: Sentinel, group: Group, delay_ms: int) -> None:
     """End this sentinel's failover without a result. The next attempt, in a new epoch, is `delay_ms` from now."""
     assert group.failover is not None and not group.failover.is_promoted(), "clients have the new address already"
+    if group.failover.is_manual and group.primary.down_since_ms is None:
+        group.timeline.end()
     group.failover = None
     group.failed_attempts += 1
     delay_next_attempt(sentinel, group, delay_ms)

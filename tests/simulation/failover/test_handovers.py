@@ -15,6 +15,7 @@ from tests.simulation.operating import (
     configure,
     demand,
     logged_at,
+    run_until_logged,
     send,
 )
 from trivet_deploy import LocalSentinels
@@ -107,6 +108,20 @@ def test_a_coordinated_failover_that_fails_changes_nothing(simulate, shards, mod
     assert primary_of(system) is old
     with replaced_under_writes(system):
         request_failover(system, old, "COORDINATED")
+
+
+def test_the_time_of_a_failover_excludes_a_requested_one_that_has_failed(simulate):
+    system = simulate(GROUP_OF_THREE)
+    old, (leader, *voters) = system.nodes[0], system.sentinels
+    system.world.run(200)
+    heal = system.world.cut([leader], voters)
+    request_failover(system, old, "COORDINATED")
+    run_until_logged(system, leader, "-failover-abort")
+    heal()
+    system.world.run(10_000)
+    request_failover(system, old, "COORDINATED")
+    run_until_logged(system, leader, " ms: +try-failover=0")
+    assert not logged_at(leader, "-failover-abort-not-elected=")
 
 
 def test_a_coordinated_failover_has_the_errors_of_valkey(simulate):
