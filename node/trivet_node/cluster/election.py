@@ -2,8 +2,8 @@
 
 Only a replica that trivet_wire/promotion.py permits becomes a candidate.
 It first waits until the other nodes know of the failure. It waits longer if other replicas have more data.
-Then it requests votes in a new epoch. A primary votes once in an epoch, and once within the node timeout for replicas
-of the same primary. With a majority the replica becomes the primary in that epoch. Without one it tries again.
+Then it requests votes in a new epoch. A primary votes once in an epoch, and within the node timeout for only one
+replica of each primary. With a majority the replica becomes the primary in that epoch. Without one it tries again.
 If other replicas may stand at the same time, each adds a random delay, so that they do not split the votes.
 
 With synchronous replication, the replica asks the sentinels for the record instead (server/synchronous/).
@@ -231,7 +231,7 @@ def answer_vote_request(state: ClusterState, link: Link, candidate: ClusterNode,
     assert primary is not None
     assert state.myself.is_voter() and state.last_vote_epoch != state.current_epoch, "one vote in an epoch"
     state.last_vote_epoch = state.current_epoch
-    primary.last_vote_ms = state.now_ms
+    primary.last_vote_ms, primary.last_vote_id = state.now_ms, candidate.id
     state.todo |= SAVE | SAVE_DURABLY
     state.reach(_VOTE_SAVED)
     sending.send_message(state, link.number, messages.AUTH_ACK, [])
@@ -260,7 +260,8 @@ def _claim_refusal_reason(state: ClusterState, candidate: ClusterNode, message: 
         return "the record of its shard names the primary"
     if primary.flags & FAIL == 0 and _FORCED not in message.payload:
         return "its primary is up"
-    if primary.last_vote_ms != NEVER and state.now_ms - primary.last_vote_ms < state.options.node_timeout_ms:
+    has_voted = primary.last_vote_ms != NEVER and state.now_ms - primary.last_vote_ms < state.options.node_timeout_ms
+    if has_voted and primary.last_vote_id != candidate.id:
         return "another replica got this vote recently"
     for owner in state.voters():
         # Another shard may have given slots to the failed primary, whose claim this node has missed.

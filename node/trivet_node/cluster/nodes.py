@@ -117,8 +117,9 @@ class ClusterNode:
         self.failed_since_ms: int = NEVER
         # Ids of the primaries that report this node as failing, each with the time of its last report.
         self.failure_reports: dict[str, int] = {}
-        # When this node last voted for a replica of that node.
+        # When this node last voted for a replica of that node, and for which one.
         self.last_vote_ms: int = NEVER
+        self.last_vote_id: str = ""
         # When this node last confirmed that node's claim on its slots.
         self.returned_ms: int = NEVER
         # When this node sent the latest request by which that node has confirmed this node's claim.

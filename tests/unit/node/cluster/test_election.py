@@ -186,6 +186,21 @@ def test_a_primary_votes_for_one_replica_of_a_shard_within_the_node_timeout(fail
     assert ask(failed, voter, second, epoch + 2)
 
 
+@pytest.mark.parametrize("first", ["forced", "automatic"])
+def test_an_operator_who_forces_a_running_election_does_not_delay_it(first: str) -> None:
+    cluster = MachineCluster(3, 1, no_failover=False)
+    replica = cluster.nodes[3]
+    cluster.nodes[0].crash()
+    replica.state.dropped_kind = "auth-ack"
+    if first == "forced":
+        replica.command(administration.force_election)
+    voters = [node.state for node in cluster.nodes[1:3]]
+    cluster.run_until(lambda: all(each.last_vote_epoch for each in voters), 2 * NODE_TIMEOUT_MS)
+    replica.command(administration.force_election)
+    replica.state.dropped_kind = ""
+    cluster.run_until(replica.state.myself.is_primary, NODE_TIMEOUT_MS // 8)
+
+
 def test_a_vote_is_durable_before_it_is_sent(failed: MachineCluster) -> None:
     voter, candidate = failed.nodes[1], failed.nodes[3]
     header = _header(failed, 3, voter.state.current_epoch + 1)
