@@ -93,7 +93,8 @@ MENDS = {
         fencing,
         "request",
         returning(b""),
-        "lost write",
+        # The old value overwrites a newer one, or brings back what was deleted or popped.
+        ("lost write", "not linearizable", "popped twice"),
         ("sync", "shards", "isolate at key move: MIGRATE is about to send the keys"),
     ),
     "CLIENT REPLY OFF": Mend(Client, "omit_reply", returning(None), "lost write", ("sync", "silent", "isolate")),

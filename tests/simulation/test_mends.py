@@ -17,8 +17,8 @@ pytestmark = [pytest.mark.interpreted, pytest.mark.long]
 FOUND_AT = {
     "the claim of a dead target": 2965,
     "a slot without an owner": 2012,
-    "a late RESTORE": 2950,
-    "CLIENT REPLY OFF": 157,
+    "a late RESTORE": 11_311,
+    "CLIENT REPLY OFF": 188,
     "active too early": 125_107,
     "readers on a former primary": 110,
     "expired data": 76,
