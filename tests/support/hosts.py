@@ -29,7 +29,8 @@ SYSTEMD_IMAGE = f"{IMAGE}-systemd"
 _SYSTEMD_DOCKERFILE = f"""
 FROM {IMAGE}
 USER root
-RUN apt-get update -qq && apt-get install -qq --no-install-recommends systemd && userdel trivet && rm -r /etc/trivet
+RUN apt-get update -qq && apt-get install -qq --no-install-recommends systemd && rm -r /etc/trivet
+RUN sed -i -E '/^(trivet|redis|valkey):/d' /etc/passwd /etc/shadow /etc/group /etc/gshadow
 ENV container=docker
 """
 # systemd needs to write to the container's own control group, which Docker mounts read-only.
