@@ -217,6 +217,42 @@ async def test_no_write_is_lost_on_an_idle_connection_that_a_gateway_has_forgott
             assert [await client.incr("n"), await client.incr("n"), len(known)] == [3, 4, 1]
 
 
+async def test_a_heartbeat_without_a_reply_does_not_keep_a_forgotten_connection_in_use(shell, server):
+    """A blocked call causes heartbeats. The blocking client reads the last reply only at its next call."""
+
+    def filters(_host):
+        def forward(data):
+            if b"PING" in data and not forgotten:
+                forgotten.append(forward)
+                server.call("RPUSH", "list", "job")
+            return b"" if forward in forgotten else data
+
+        return forward, unchanged
+
+    forgotten = []
+    with TcpProxy(server.port, filters) as gateway:
+        url = f"redis://{server.address[0]}:{gateway.port}?socket_connect_timeout=60&health_check_interval=0.05"
+        async with shell.Client.from_url(url) as client:
+            assert await client.blpop("list", 60) == (b"list", b"job")
+            await anyio.sleep(0.07)
+            assert await client.incr("n") == 1
+
+
+async def test_a_call_that_awaits_its_reply_keeps_its_connection_beyond_the_health_check_interval(shell, server):
+    async def count():
+        counts.append(await client.incr("n"))
+
+    counts = []
+    async with shell.Client(*server.address, health_check_interval_s=0.05) as client:
+        await count()
+        server.call("CLIENT", "PAUSE", 500, "WRITE")
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(count)
+            await anyio.sleep(0.2)
+            tasks.start_soon(count)
+    assert sorted(counts) == [1, 2, 3]
+
+
 async def test_a_client_for_one_server_says_that_it_has_met_a_cluster(shell, cluster):
     async with shell.Client(*cluster.startup_nodes[0]) as client:
         with pytest.raises(ServerError, match=r"^MOVED \d+ .*has not run.*use ClusterClient"):

@@ -167,6 +167,7 @@ class Link:
         self.lookup_s = 0.0
         # The request that shows whether the server still answers.
         self.heartbeat = PING
+        self.pending_heartbeat: Exchange | None = None
         # Why the link is closed. None if the client has closed it without a fault.
         self.failure: Exception | None = None
         # The last time at which bytes arrived, and about the last at which requests left.
@@ -211,6 +212,10 @@ class Link:
     @property
     def is_idle(self) -> bool:
         return self.is_ready and not self._sent and not self._queued
+
+    @property
+    def is_idle_but_for_heartbeat(self) -> bool:
+        return self.is_ready and all(each is self.pending_heartbeat for each in (*self._sent, *self._queued))
 
     @property
     def expects_replies(self) -> bool:

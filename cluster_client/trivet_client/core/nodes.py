@@ -232,7 +232,8 @@ class Nodes:
         if now - node.pinged_at >= period_s:
             node.pinged_at = math.inf
             link = self.shared(address)
-            link.submit(Exchange(link.heartbeat, 1, partial(self._heartbeat_ended, node, link, now)))
+            link.pending_heartbeat = Exchange(link.heartbeat, 1, partial(self._heartbeat_ended, node, link, now))
+            link.submit(link.pending_heartbeat)
 
     def has_slow_node(self, now: float, besides: Container[Address]) -> bool:
         return any(node.is_listed and node.is_slow(now) and each not in besides for each, node in self._nodes.items())
@@ -323,7 +324,9 @@ class Nodes:
     def _close_if_stale(self, link: Link) -> bool:
         """A gateway may have forgotten an idle link. To find that out with a PING could take a whole timeout."""
         # The time of the last reply would not do: the blocking shell can read it long after its arrival.
-        if link.is_idle and 0 < self.options.health_check_interval_s <= self._host.now() - link.sent_at:
+        # For the same reason, the reply to a heartbeat can stay unread for hours.
+        is_old = 0 < self.options.health_check_interval_s <= self._host.now() - link.sent_at
+        if is_old and link.is_idle_but_for_heartbeat:
             link.close()
         return link.is_closed
 
@@ -376,7 +379,7 @@ class Nodes:
         return is_tracking or is_late or any(link.is_blocked for link in node.lent)
 
     def _heartbeat_ended(self, node: Node, link: Link, sent_at: float, exchange: Exchange) -> None:
-        node.pinged_at = sent_at
+        node.pinged_at, link.pending_heartbeat = sent_at, None
         if exchange.failure is None:
             if link.heartbeat is not PING and isinstance(exchange.replies[0], ErrorReply):
                 link.heartbeat = PING
