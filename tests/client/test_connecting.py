@@ -197,24 +197,26 @@ async def test_a_server_without_a_password_accepts_any(shell, server, protocol):
 async def test_no_write_is_lost_on_an_idle_connection_that_a_gateway_has_forgotten(shell, server, resets):
     def filters(_host):
         def forward(data):
-            if forward not in known and resets:
+            if forward in forgotten and resets:
                 raise Break
-            return data if forward in known else b""
+            if b"INCR" in data or b"BLPOP" in data:
+                used.add(forward)
+            return b"" if forward in forgotten else data
 
-        known.append(forward)
         return forward, unchanged
 
-    known = []
+    # A connection without a call is not idle: a heartbeat has opened it, and its handshake may be under way.
+    used, forgotten = set(), set()
     with TcpProxy(server.port, filters) as gateway:
         url = f"redis://{server.address[0]}:{gateway.port}?socket_connect_timeout=60&health_check_interval="
         async with shell.Client.from_url(f"{url}0.05") as client:
             for count in (1, 2):
                 assert await client.incr("n") == count
                 assert await client.blpop("list", 0.01) is None
-                known.clear()
+                forgotten |= used
                 await anyio.sleep(0.07)
         async with shell.Client.from_url(f"{url}600") as client:
-            assert [await client.incr("n"), await client.incr("n"), len(known)] == [3, 4, 1]
+            assert [await client.incr("n"), await client.incr("n"), len(used - forgotten)] == [3, 4, 1]
 
 
 async def test_a_heartbeat_without_a_reply_does_not_keep_a_forgotten_connection_in_use(shell, server):
