@@ -58,7 +58,8 @@ for name in ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_proxy", "t
         try:
             importlib.import_module(module.name)
         except ModuleNotFoundError as error:
-            if error.name not in ("arq", "bullmq", "cacheops", "celery", "dramatiq", "huey", "limits", "rq"):
+            libraries = ("arq", "bullmq", "cacheops", "celery", "dramatiq", "huey", "limits", "rq")
+            if error.name not in libraries and (module.name, error.name) != ("trivet_deploy.cli.windows", "msvcrt"):
                 raise
 """
 
@@ -154,8 +155,9 @@ def test_from_the_wheel_with_the_lowest_dependencies(folder, source, built):
     oldest = PROJECT["requires-python"].removeprefix(">=")
     python = sys.executable if sys.version.startswith(f"{oldest}.") else conda_program("python", oldest)
     optional = PROJECT["optional-dependencies"]
+    for_development = {"quick", "test", "windows-test", "docs", "bounds", "compile"}
     # The README's test needs a newer redis-py than the benchmarks do, and Celery needs a newer click than Trivet does.
-    omitted = {"quick", "test", "docs", "bounds", "compile", "bench", "libraries", "training", "frameworks", "arq"}
+    omitted = for_development | {"bench", "libraries", "training", "frameworks", "arq"}
     extras = [each for name in optional.keys() - omitted for each in optional[name]]
     lowest = [each.replace(">=", "==") for each in (*SETTINGS["tool"]["trivet"]["dependencies"], *extras)]
     install(folder, built["wheel"], *lowest, "redis", "django==5.2", *TEST_PACKAGES, python=python)
