@@ -92,13 +92,14 @@ def test_a_sentinel_watches_a_single_node(tmp_path):
 @pytest.mark.release
 @pytest.mark.needs("make")
 def test_make_up_starts_a_cluster(tmp_path):
-    """This environment stands in for the compiled one. tests/run.py runs the real deploy/compiled.sh."""
+    """This environment stands in for the compiled one. tests/run.py runs the real scripts of deploy/."""
     require_redis_server()
     shutil.copy(ROOT / "Makefile", tmp_path)
-    script = tmp_path / "deploy/compiled.sh"
-    script.parent.mkdir()
-    script.write_text(f"#!/bin/sh\nln -s '{sys.prefix}' .venv-compiled\n")
-    script.chmod(0o755)
+    (tmp_path / "deploy").mkdir()
+    for name, text in (("venv.sh", f"ln -s '{sys.prefix}' \"$1\""), ("compiled.sh", 'test -x "$1"')):
+        script = tmp_path / "deploy" / name
+        script.write_text(f"#!/bin/sh\n{text}\n")
+        script.chmod(0o755)
     (commands,) = examples("README.md", "sh", "Without Docker")
     with Shell(tmp_path) as shell:
         shell.environment["OPTIONS"] = shell.with_free_ports(f"--port 7000 --sentinel-port 7015 {PATIENT}")
