@@ -45,6 +45,9 @@ PAIRS = {row[0]: Pair(*row) for row in _ROW.findall((GALLERY / "README.md").read
 def check_pair(pair, seed, tmp_path):
     """Assert that the broken application fails with its cause, and that its twin passes."""
     require(*_CLIENTS[pair.client][1])
+    if pair.client == "redigo":
+        # The first build also compiles Go's libraries, which can outlast a drill's wait for its application.
+        run_block("go build -o /dev/null mended.go", GALLERY / pair.directory, **GO_VARIABLES)
     # Drills mostly wait, so both run at once.
     with ThreadPoolExecutor() as pool:
         broken, mended = pool.map(lambda twin: _drill(pair, twin, seed, tmp_path / twin), ["broken", "mended"])
