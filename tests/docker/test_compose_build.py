@@ -174,9 +174,12 @@ def test_up_builds_once_and_refuses_an_unknown_tag(clone, origin):
     assert f"Cannot build '{NAME}:interpeted': set TRIVET_IMAGE to trivet:interpreted" in output
     assert "cannot be tuned" in clone.run("! docker-compose build --build-arg TRIVET_TUNED=1")
     assert clone.images() == []
-    output = clone.run("docker-compose up --no-start")
+    output = clone.run("docker-compose up -d")
     assert output.count("COPY . /source") == 1
     assert "Pulling" not in output
+    assert clone.images() == [f"{NAME}:interpreted"] * 11
+    # The guide advises `create`, because with Compose 1, `up --no-start` waits for `form` forever.
+    clone.run("docker-compose down --timeout 0\ndocker-compose create")
     assert clone.images() == [f"{NAME}:interpreted"] * 11
 
 
