@@ -4,9 +4,13 @@ from contextlib import AsyncExitStack
 from functools import partial
 
 import pytest
+import trio
 
+from tests.simulation.client.applications import together
 from tests.simulation.client.guarantees import ALL, CONFIRMED, UNCONFIRMED, take_turns, under_chaos
 from tests.support.amount import scaled
+from trivet_client import Client
+from trivet_client.recipes import Leaderboard
 from trivet_deploy import LocalServer
 
 pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
@@ -60,3 +64,19 @@ async def test_redlock_has_one_valid_lease(shell, three_servers):
         await take_turns(
             partial(shell.Redlock, [getattr(each, "blocking", each) for each in clients], "report"), times=3
         )
+
+
+def test_a_repeated_seed_gives_no_two_steps_one_receipt():
+    """The second run draws the caller IDs of the first again. Steps that shared one could skip each other."""
+
+    async def receipts(url, tasks):
+        async with Client.from_url(url) as client:
+            await together(*[partial(Leaderboard(client, "season").incr, "ann", 1)] * tasks)
+            return sorted(await client.keys("*:receipt:*"))
+
+    runs = []
+    for tasks in (100, 300, 100):
+        with LocalServer(server="simulated", seed=0) as server:
+            runs.append(trio.run(receipts, server.url, tasks))
+    assert list(map(len, runs)) == [100, 300, 100]
+    assert runs[0] == runs[2]

@@ -46,7 +46,7 @@ class _Callers:
     def __init__(self) -> None:
         self._idle: list[bytes] = []
         self._numbers = itertools.count(1)
-        register_at_fork(after_in_child=self._idle.clear)
+        register_at_fork(after_in_child=self.forget)
 
     def borrow(self) -> tuple[bytes, int]:
         try:
@@ -56,6 +56,10 @@ class _Callers:
 
     def give_back(self, caller: bytes) -> None:
         self._idle.append(caller)
+
+    def forget(self) -> None:
+        """Drop the idle IDs, because somebody else may have them too. Steps with one ID would skip each other."""
+        self._idle.clear()
 
 
 CALLERS: Final = _Callers()

@@ -9,6 +9,7 @@ import uuid
 from functools import partial
 from typing import Any, ClassVar, Final
 
+from trivet_client.recipes.shared.failures import CALLERS
 from trivet_deploy.servers.simulated_host.machine import World
 from trivet_deploy.testing.in_process.simulated import callers, real
 from trivet_deploy.testing.in_process.simulated.stand_ins.likeness import function_like, pairs
@@ -29,6 +30,9 @@ class _Sources:
 def install(undo: contextlib.ExitStack, world: World) -> None:
     _Sources.seed = str(world.seed)
     undo.callback(_Sources.by_module.clear)
+    # The recipes reuse their random IDs, and the next run of this seed draws the same ones again.
+    CALLERS.forget()
+    undo.callback(CALLERS.forget)
     undo.callback(random.setstate, random.getstate())
     random.setstate(world.random_for("application").getstate())
     replace(undo, random.Random, "seed", _seed)
