@@ -150,6 +150,8 @@ def change_the_authority(system):
         for host, count in expected.items():
             wait_until(lambda host=host, count=count: reloads(host) >= count, LIMIT_S, "the renewal")
     system.authority = new
+    # On a busy machine, a replica can stall so long while it reloads that it leaves its in-sync set for a moment.
+    system.wait_until_checked(system.hosts[0])
 
 
 def replace_first_host(system):
