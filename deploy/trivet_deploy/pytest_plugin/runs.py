@@ -5,8 +5,10 @@ from __future__ import annotations
 import contextlib
 import shlex
 import sys
+import traceback
 import warnings
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any, Final
 
 import attrs
@@ -47,7 +49,7 @@ class Run:
     @property
     def verdict(self) -> str:
         """Return a text that is the same for a run that fails in the same way in another process."""
-        return repr((self.story.seed, self.failure))
+        return ascii((self.story.seed, self.failure))
 
     @property
     def replay_value(self) -> str:
@@ -64,10 +66,7 @@ class Run:
         self._had_failed = self.failure is not None
         if call.excinfo is not None and self.failure is None:
             error = call.excinfo
-            # A lost reply can raise at any depth of a client, so only the lines of the test's own file count.
-            lines = [entry.lineno for entry in error.traceback if str(entry.path) == str(_path(item))]
-            # A loop can reach the time limit at any of its lines.
-            self.failure = (call.when, error.typename, [] if error.typename == _AT_LIMIT else lines[-1:])
+            self.failure = (call.when, *_signature(error.value, str(_path(item))))
             is_timeout = error.errisinstance(pytest.fail.Exception) and str(error.value).startswith("Timeout")
             self.is_shrinkable = report.failed and not is_timeout
         elif report.failed and self.failure is None and not str(report.longrepr).startswith("[XPASS(strict)]"):
@@ -150,6 +149,24 @@ class Runner:
         except OSError as error:
             return f"The timeline cannot be written: {error}"
         return f"Timeline: {page}"
+
+
+def _signature(error: BaseException, test_file: str) -> tuple[object, ...]:
+    """Return what tells one failure from another, so that shrinking does not end at a different fault."""
+    entries = list(traceback.walk_tb(error.__traceback__))
+    # All failures of a test's tasks arrive as a group, at one line. The first of them counts.
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+        entries += traceback.walk_tb(error.__traceback__)
+    name, places = type(error).__name__, [(frame.f_code.co_filename, line) for frame, line in entries]
+    # A loop can reach the time limit at any of its lines.
+    if name == _AT_LIMIT:
+        return (name,)
+    # A lost reply can raise at any depth of a client, so only the test's own file counts, and which assertion failed.
+    own = [line for file, line in places if file == test_file]
+    # The directory of a generated module can differ between runs.
+    assertion = [(Path(file).name, line) for file, line in places[-1:] if isinstance(error, AssertionError)]
+    return name, own[-1:], assertion
 
 
 @contextlib.contextmanager

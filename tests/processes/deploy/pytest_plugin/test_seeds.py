@@ -81,6 +81,33 @@ def test_a_failure_is_shrunk_told_and_replayed(project):
     assert "Seed 5 had no fault at command 9999" in project.run(FAILING, test, "--trivet-seed", "5:9999")
 
 
+@pytest.mark.parametrize("how", ["check(counted)", "trio.run(in_a_task, counted)"])
+def test_shrinking_does_not_end_at_another_failure(project, how):
+    """Without faults, the same line of the test fails, but for another reason."""
+    (project.folder / "checks.py").write_text("""
+import trio
+
+def check(counted):
+    assert counted <= 10, "charged twice"
+    assert counted > 10, "another reason"
+
+async def in_a_task(counted):
+    async def task(): check(counted)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task)
+""")
+    output = project.run(f"""{IMPORTS}
+from checks import check, in_a_task, trio
+
+@pytest.mark.trivet_seeds(1)
+def test_it(trivet_server):
+    counted = count(trivet_server)
+    {how}
+""")
+    assert re.search(r"Of its \d+ faults, it needs 1\.", output), output
+    assert set(re.findall("AssertionError: (charged twice|another reason)", output)) == {"charged twice"}
+
+
 @pytest.mark.release
 def test_the_debugger_stops_once_at_the_shrunk_failure(project):
     (project.folder / "debugger.py").write_text(
