@@ -69,7 +69,7 @@ class RateLimit(Recipe):
             allowed = self._on_failure == "allow"
             return Decision(allowed, 0, 0.0 if allowed else _FAILURE_S, error)
         finally:
-            CALLERS.give_back(caller)
+            CALLERS.give_back(caller, number)
         return Decision(True, reply) if isinstance(reply, int) else Decision(False, reply[0], reply[1] / 1000)
 
     async def reset(self, subject: Argument = "") -> None:

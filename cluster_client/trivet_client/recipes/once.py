@@ -26,5 +26,5 @@ class OnceRecipe(Recipe):
             args += sequence, repeat_window_ms(self._client.options)
             confirmed = await self._scripts[step, source](keys, args, has_alternative=has_alternative)
         finally:
-            CALLERS.give_back(caller)
+            CALLERS.give_back(caller, sequence)
         return bytes(confirmed.reply)

@@ -11,6 +11,7 @@ from tests.simulation.client.guarantees import ALL, CONFIRMED, UNCONFIRMED, take
 from tests.support.amount import scaled
 from trivet_client import Client
 from trivet_client.recipes import Leaderboard
+from trivet_client.recipes.shared.failures import CALLERS
 from trivet_deploy import LocalServer
 
 pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
@@ -80,3 +81,15 @@ def test_a_repeated_seed_gives_no_two_steps_one_receipt():
             runs.append(trio.run(receipts, server.url, tasks))
     assert list(map(len, runs)) == [100, 300, 100]
     assert runs[0] == runs[2]
+
+
+def test_a_step_that_outlives_its_run_leaves_no_id_to_the_next():
+    """The garbage collector ends an abandoned coroutine at any later time."""
+    with LocalServer(server="simulated", seed=0):
+        abandoned = CALLERS.borrow()
+    with LocalServer(server="simulated", seed=0):
+        running = CALLERS.borrow()
+        CALLERS.give_back(*abandoned)
+        assert CALLERS.borrow()[0] != running[0]
+        CALLERS.give_back(*running)
+        assert CALLERS.borrow()[0] == running[0]

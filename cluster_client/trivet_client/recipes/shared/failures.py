@@ -46,6 +46,7 @@ class _Callers:
     def __init__(self) -> None:
         self._idle: list[bytes] = []
         self._numbers = itertools.count(1)
+        self._first_number = 1
         register_at_fork(after_in_child=self.forget)
 
     def borrow(self) -> tuple[bytes, int]:
@@ -54,11 +55,13 @@ class _Callers:
         except IndexError:
             return unique_id(), next(self._numbers)
 
-    def give_back(self, caller: bytes) -> None:
-        self._idle.append(caller)
+    def give_back(self, caller: bytes, number: int) -> None:
+        if number >= self._first_number:
+            self._idle.append(caller)
 
     def forget(self) -> None:
-        """Drop the idle IDs, because somebody else may have them too. Steps with one ID would skip each other."""
+        """Drop all IDs, because somebody else may have them too. Steps with one ID would skip each other."""
+        self._first_number = next(self._numbers)
         self._idle.clear()
 
 
