@@ -12,6 +12,7 @@ A link can have a session (see `sessions`). After a failure, an exchange of it c
 
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Sequence
+from itertools import chain
 from typing import Any, Final, Protocol
 
 from trivet_client.arguments import pack_command
@@ -215,7 +216,7 @@ class Link:
 
     @property
     def is_idle_but_for_heartbeat(self) -> bool:
-        return self.is_ready and all(each is self.pending_heartbeat for each in (*self._sent, *self._queued))
+        return self.is_ready and all(each is self.pending_heartbeat for each in chain(self._sent, self._queued))
 
     @property
     def expects_replies(self) -> bool:
