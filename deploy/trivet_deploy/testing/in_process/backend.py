@@ -54,7 +54,7 @@ class _Process:
         if self.is_running():
             self.resume()
             self.backend.runner.call(self.machine.terminate)
-        idle_s = most_keys = 0
+        idle_s, furthest = 0, (False, 0)
         while idle_s < _STOP_TIMEOUT_S:
             deadline_s = self.backend.monotonic_s() + 1
             while self.is_running() and self.backend.monotonic_s() < deadline_s:
@@ -64,9 +64,10 @@ class _Process:
                 return
             idle_s += 1
             if isinstance(self.machine, GroupNode):
-                # A node refuses to end before its first append-only file is complete.
-                if (keys := self.machine.server.snapshots.child.keys_done) > most_keys:
-                    idle_s, most_keys = 0, keys
+                # A node refuses to end before its first append-only file is complete. A snapshot can come before it.
+                server = self.machine.server
+                if (progress := (server.aof.is_rewriting, server.snapshots.child.keys_done)) > furthest:
+                    idle_s, furthest = 0, progress
                 self.backend.runner.call(self.machine.terminate)
         self.kill()
         raise LocalServerError(f"{self.machine.name} was killed after {_STOP_TIMEOUT_S} s without progress")
