@@ -1,8 +1,8 @@
 """The steps of the last failovers of a group, for SENTINEL TIMELINE and the log. They are kept in memory only.
 
 A record begins when the primary seems to be down or a sentinel asks for votes. It ends with the new primary. If there
-is no new primary, it ends when the primary is up again, when a manual failover of a working primary is given up, or
-when nothing has happened for a while. It then only stays if a failover was tried.
+is no new primary, it ends when the primary is up again, when this sentinel gives up its own manual failover of a
+working primary, or when nothing has happened for a while. It then only stays if a failover was tried.
 """
 
 from typing import Final
