@@ -6,6 +6,7 @@ from tests.support.lost_replies import LosingProxy
 from tests.support.processes import HOST, start_server
 from tests.support.servers import paused, replicate
 from tests.support.tools import newer_server
+from trivet_client.recipes.shared.cache import READ
 from trivet_client.sync import Client, ConnectionLost, recipes
 
 pytestmark = pytest.mark.long
@@ -45,6 +46,25 @@ def test_queue(lossy):
         queue.fail(job)
     queue.ack(queue.take(0))
     assert queue.counts() == recipes.QueueCounts(0, 0, 1)
+
+
+@pytest.mark.parametrize("is_invalidated", [True, False])
+def test_a_late_copy_of_a_read_does_not_undo_an_invalidation(server, is_invalidated):
+    """The network can deliver a request that the client has given up, long after its repetition."""
+
+    def load():
+        if is_invalidated:
+            cache.invalidate("tea")
+        [(keys, arguments)] = requests
+        assert client.execute_command("EVAL", READ, 1, *keys, *arguments)[0]
+        return "old"
+
+    with Client(HOST, server.port) as client:
+        cache, requests = recipes.Cache(client, "prices", ttl_s=3600), []
+        read = cache._optional_scripts[READ]
+        cache._optional_scripts[READ] = lambda *request: requests.append(request) or read(*request)
+        assert cache.get_or_load("tea", load) == "old"
+        assert cache.get("tea") == (None if is_invalidated else "old")
 
 
 def test_a_step_repeated_on_a_new_connection_still_waits_for_the_replica(tmp_path):

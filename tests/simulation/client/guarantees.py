@@ -30,6 +30,8 @@ class Application:
 
     shell: object
     clients: list
+    # A call that waits in vain makes all caches and limits of its client use their fallback. These have no such call.
+    patient_clients: list
     replicas: int | None
     is_exact: bool
     # Known after the faults.
@@ -48,8 +50,8 @@ async def under_chaos(shell, servers, guarantees, *, replicas=None, is_exact, **
     open_client = partial(connect, shell, servers, retry_timeout_s=PATIENCE_S)
     async with AsyncExitStack() as stack:
         # The second gives up slow requests, which can then run after their repetitions.
-        clients = [await stack.enter_async_context(open_client(response_timeout_s=each)) for each in (5, 1)]
-        app = Application(shell, clients, replicas, is_exact)
+        clients = [await stack.enter_async_context(open_client(response_timeout_s=each)) for each in (5, 1, 5, 1)]
+        app = Application(shell, clients[:2], clients[2:], replicas, is_exact)
         async with servers.chaos(**faults) as chaos:
             checks = await together(*(partial(guarantee, app) for guarantee in guarantees))
         app.failovers = chaos.story.count("had become a primary")
@@ -268,7 +270,7 @@ async def logins_and_logouts_last(app):
 
 async def one_loader_runs_for_a_key(app):
     """Each failover can add one load, unless the servers are exact."""
-    loads = []
+    loads, clients = [], itertools.cycle(app.patient_clients)
     options = {"early_reload": 0, "lease_s": 30, "wait_timeout_s": None, "server_timeout_s": PATIENCE_S}
 
     async def ask(key):
@@ -277,7 +279,7 @@ async def one_loader_runs_for_a_key(app):
             await anyio.sleep(0.3)
             return key
 
-        assert await app.recipe("Cache", "pages", ttl_s=3600, **options).get_or_load(key, load) == key
+        assert await app.shell.Cache(next(clients), "pages", ttl_s=3600, **options).get_or_load(key, load) == key
 
     async def afterwards():
         assert max(map(loads.count, loads)) <= 1 + (0 if app.is_exact else app.failovers), "too many loads"

@@ -1,7 +1,8 @@
 """The scripts of `Cache`.
 
 An entry is one hash. Only the `owner` of its lease can store a loaded value. An invalidation deletes the lease with the
-value, so a load that started before it stores nothing.
+value, so a load that started before it stores nothing. `owner` is the caller's ID and the time at which the lease
+began. With the ID alone, a late copy of the caller's READ would restore a lease that an invalidation has deleted.
 
     value, load_ms                   the value, and how long its loader ran
     fresh_until_ms, stale_until_ms   between the two, the value is served only while a load runs or if it fails
@@ -22,7 +23,7 @@ from typing import Final
 from trivet_client.recipes.shared.lua import NOW
 from trivet_client.recipes.shared.receipts import once
 
-# ARGV starts with the caller's ID and the ending of its fields.
+# ARGV starts with the caller's ID or its whole `owner`, and the ending of its fields.
 _FUNCTIONS: Final = (
     NOW
     + """
@@ -32,7 +33,7 @@ local fresh_until, stale_until, load = 'fresh_until_ms' .. ending, 'stale_until_
 local entry = redis.call('HMGET', key, owner, lease_until, fresh_until, stale_until, load,
     'is_set', 'fresh_until_ms', 'stale_until_ms')
 local is_set = entry[6] and entry[6] == entry[7]
-local is_owner, lease_until_ms = entry[1] == ARGV[1], tonumber(entry[2] or 0)
+local is_owner, lease_until_ms = string.sub(entry[1] or '', 1, #ARGV[1]) == ARGV[1], tonumber(entry[2] or 0)
 local fresh_until_ms, stale_until_ms = tonumber(entry[3] or 0), tonumber(entry[4] or 0)
 
 local function usable_value()
@@ -58,8 +59,10 @@ local function keep_until(last_ms)
     return redis.call('PEXPIREAT', key, string.format('%d', last_ms))
 end
 local function lease(ttl_ms)
-    redis.call('HSET', key, owner, ARGV[1], lease_until, now_ms + ttl_ms)
+    local name = is_owner and entry[1] or string.format('%s:%d', ARGV[1], now_us)
+    redis.call('HSET', key, owner, name, lease_until, now_ms + ttl_ms)
     keep_until(math.max(stale_until_ms, now_ms + ttl_ms))
+    return name
 end
 local function store(data, ttl_ms, stale_ms, load_ms, ...)
     local until_ms = now_ms + ttl_ms + stale_ms
@@ -72,13 +75,12 @@ end
 """
 )
 
-# Further ARGV: TTL of the lease, random factor. Returns whether the caller must load, and the value if it is usable.
+# Further ARGV: TTL of the lease, random factor. Returns `owner` if the caller must load, and the value if it is usable.
 READ: Final = f"""{_FUNCTIONS}
 if ending ~= '' and is_set and now_ms < tonumber(entry[7]) then return {{0, redis.call('HGET', key, 'value')}} end
 local is_due = now_ms + (entry[5] or 0) * ARGV[4] >= fresh_until_ms
 local must_load = is_owner or (is_due and lease_until_ms <= now_ms)
-if must_load then lease(ARGV[3]) end
-return {{must_load and 1 or 0, usable_value()}}
+return {{must_load and lease(ARGV[3]) or 0, usable_value()}}
 """
 
 # No ARGV.

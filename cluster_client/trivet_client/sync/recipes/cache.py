@@ -75,7 +75,8 @@ class Cache(OnceRecipe):
     wait_timeout_s    a caller waits this long for the load of another, and asks every 5 to 200 ms. Then it calls
                       its own loader.
     server_timeout_s  a caller waits this long for a server, and then calls its own loader. Further callers do not
-                      wait until the server answers again.
+                      wait until the server answers again. Neither do they after another cache or a limit of the same
+                      client has waited in vain.
     replicas          how many replicas must confirm set() and invalidate(); None: all that are up
     """
 
@@ -205,9 +206,9 @@ class Cache(OnceRecipe):
         deadline = monotonic() + self._wait_timeout_s
         early_factor, pause_s = self._early_reload * random.expovariate(1), _FIRST_PAUSE_S
         while reply := self._try(cache.READ, entry, owner, self._lease_ms, early_factor):
-            must_load, data = reply
-            if must_load:
-                return self._load_and_store(entry, owner, loader, ttl_ms)
+            lease, data = reply
+            if lease:
+                return self._load_and_store(entry, lease, loader, ttl_ms)
             if data is not None:
                 return bytes(data)
             if (remaining_s := deadline - monotonic()) <= 0:
