@@ -48,10 +48,11 @@ def _with_time(line: Line) -> str:
 
 
 def _shortened(lines: Sequence[Line]) -> Iterator[str]:
-    """Yield the events, such as kills and promotions, unless they are too many. Count the other lines."""
-    tells_events = sum(line.is_event for line in lines) <= _LINES_MAX
-    for is_told, group in groupby(lines, lambda line: tells_events and line.is_event):
-        run = list(group)
+    """Yield all faults and events, or else only the events such as kills, unless they are too many. Count the rest."""
+    choices = [line.is_event or line.kind == "fault" for line in lines], [line.is_event for line in lines]
+    told = next((choice for choice in choices if sum(choice) <= _LINES_MAX), [False] * len(lines))
+    for is_told, group in groupby(zip(told, lines, strict=True), lambda pair: pair[0]):
+        run = [line for _, line in group]
         if is_told or len(run) == 1:
             yield from map(_with_time, run)
         else:

@@ -89,6 +89,14 @@ def test_a_long_story_keeps_what_has_happened_to_the_servers():
     ]
 
 
+@pytest.mark.parametrize(("faults", "told"), [(3, 3), (100, 0)])
+def test_a_long_story_keeps_its_lost_replies_if_they_are_few(faults, told):
+    repeats = [attempt(number, is_repeat=True) for number in range(100)]
+    lost = [attrs.evolve(attempt(200 + number), fault="its reply was lost") for number in range(faults)]
+    story = tell(Story(entries=[*repeats[:50], *lost, Event(0.5, "fault", "node was killed"), *repeats[50:]]))
+    assert (story.count("its reply was lost"), story.count("node was killed")) == (told, 1)
+
+
 def test_the_bytes_of_users_are_escaped_and_shortened():
     words = [b"SET", b"\x1b[2J\n\xff", b"", b'a "b"', "tee\u202e".encode(), b"x" * 10**6]
     assert command_text([words]) == rf'SET \x1b[2J\n\xff "" "a \"b\"" tee\u202e {"x" * 37}...'
