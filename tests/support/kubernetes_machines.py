@@ -226,6 +226,8 @@ def set_link(name: str, kubelet: subprocess.Popen[bytes], *, is_up: bool) -> Non
     pods = f"10.78.{list(ZONES).index(name)}.0/24"
     for rule in (f"PREROUTING -s {pods} ! -d {pods}", f"FORWARD ! -s {pods} -d {pods}"):
         run("iptables", "-t", "mangle", "-D" if is_up else "-I", *rule.split(), "-j", "DROP")
+    if (status := kubelet.poll()) is not None:
+        sys.exit(f"the kubelet of {name} has ended with status {status}")
     kubelet.send_signal(signal.SIGCONT if is_up else signal.SIGSTOP)
 
 
