@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.interpreted, pytest.mark.long]
 FOUND_AT = {
     "the claim of a dead target": 2965,
     "a slot without an owner": 2012,
-    "a late RESTORE": 11_311,
+    "a late RESTORE": 14_297,
     "CLIENT REPLY OFF": 188,
     "active too early": 125_107,
     "readers on a former primary": 110,
@@ -33,7 +33,7 @@ FOUND_AT = {
     "SENTINEL FAILOVER during FAILOVER": 939,
     "a full disk without sentinels": 2502,
     "a move to a distant shard": 864,
-    "a slot that a replaced primary has left": 41_001_719,
+    "a slot that a replaced primary has left": 41_099_627,
     "a replica that has missed the successor": 555,
 }
 TRIES = 250

@@ -181,7 +181,12 @@ def handle_event(server: Server, event: Event, now_ms: int, *, is_busy: bool = F
 def report_link(server: Server) -> None:
     """Tell the machine that this replica is synchronized. The link may be lost again before the next event."""
     if server.cluster is not None:
-        _report_replication(server, server.cluster.state)
+        state = server.cluster.state
+        _report_replication(server, state)
+        if state.todo & ANNOUNCE != 0:
+            # Until the other nodes hear of it, they hide this replica from clients.
+            state.announce_at_ms = state.now_ms
+            server.drivers.cluster_bus.perform(ResetTimer())
 
 
 def check_absence(server: Server, now_ms: int) -> bool:

@@ -1,5 +1,6 @@
 """The recipes keep their guarantees under chaos(). `--trivet-seeds 500` runs more seeds."""
 
+import time
 from contextlib import AsyncExitStack
 from functools import partial
 
@@ -9,10 +10,12 @@ import trio
 from tests.simulation.client.applications import together
 from tests.simulation.client.guarantees import ALL, CONFIRMED, UNCONFIRMED, take_turns, under_chaos
 from tests.support.amount import scaled
-from trivet_client import Client
+from tests.support.processes import wait_until
+from trivet_client import Client, sync
 from trivet_client.recipes import Leaderboard
 from trivet_client.recipes.shared.failures import CALLERS
-from trivet_deploy import LocalServer
+from trivet_client.sync.recipes import Fence
+from trivet_deploy import LocalCluster, LocalServer
 
 pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
 
@@ -65,6 +68,21 @@ async def test_redlock_has_one_valid_lease(shell, three_servers):
         await take_turns(
             partial(shell.Redlock, [getattr(each, "blocking", each) for each in clients], "report"), times=3
         )
+
+
+def test_the_first_step_in_a_new_cluster_outlasts_a_failover():
+    with LocalCluster(server="simulated", seed=0) as cluster:
+        # The simulated clock starts at a whole minute, and a node's next heartbeat is due half a second later.
+        assert time.time() % 60 < 0.2, "the replicas have not announced their data at once"
+        primary = cluster.primary_of("orders")
+        with (
+            sync.ClusterClient.from_url(f"redis://{primary.host}:{primary.port}", retry_timeout_s=30) as client,
+            cluster.partitioned(primary),
+        ):
+            fence = Fence(client, "orders")
+            assert fence.execute(1, "INCR", "orders") == 1
+            wait_until(lambda: cluster.primary_of("orders") != primary, 30, "the replica takes over")
+            assert fence.execute(1, "INCR", "orders") == 2
 
 
 def test_a_repeated_seed_gives_no_two_steps_one_receipt():

@@ -111,6 +111,20 @@ def test_a_planned_failover_returns_the_new_primary(cluster: LocalCluster, clien
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("server", ["simulated", "embedded"])
+def test_each_node_of_a_healthy_cluster_names_all_replicas_to_clients(server) -> None:
+    def replicas(node):
+        with redis.Redis(node.host, node.port) as client:
+            return sum(len(row) - 3 for row in client.execute_command("CLUSTER", "SLOTS"))
+
+    with LocalCluster(server=server) as cluster:
+        assert [replicas(node) for node in cluster.nodes] == [3] * 6
+        with cluster.primary_killed("a"):
+            pass
+        assert [replicas(node) for node in cluster.nodes] == [3] * 6
+
+
+@pytest.mark.long
 def test_flush_deletes_the_keys_of_all_primaries(cluster: LocalCluster, client: RedisCluster) -> None:
     for number in range(20):
         client.set(f"key:{number}", number)
