@@ -74,8 +74,8 @@ class Cache(OnceRecipe):
     wait_timeout_s    a caller waits this long for the load of another, and asks every 5 to 200 ms. Then it calls
                       its own loader.
     server_timeout_s  a caller waits this long for a server, and then calls its own loader. Further callers do not
-                      wait until the server answers again. Neither do they after another cache or a limit of the same
-                      client has waited in vain.
+                      wait until the server answers again. Callers also skip the wait after any call of this client with
+                      `fail_fast` has waited in vain for the shard. Caches, and limits with a fallback, make such calls.
     replicas          how many replicas must confirm set() and invalidate(); None: all that are up
     """
 
@@ -209,7 +209,7 @@ class Cache(OnceRecipe):
         while reply := await self._try(cache.READ, entry, owner, self._lease_ms, early_factor):
             lease, data = reply
             if lease:
-                return await self._load_and_store(entry, lease, loader, ttl_ms)
+                return await self._load_and_store(entry, owner, lease, loader, ttl_ms)
             if data is not None:
                 return bytes(data)
             if (remaining_s := deadline - monotonic()) <= 0:
@@ -219,7 +219,7 @@ class Cache(OnceRecipe):
             early_factor, pause_s = 0, min(2 * pause_s, _LONGEST_PAUSE_S)
         return await self._load_locally(entry, loader, deadline)
 
-    async def _load_and_store(self, entry: _Entry, owner: bytes, loader: _Loader, ttl_ms: int) -> bytes:
+    async def _load_and_store(self, entry: _Entry, owner: bytes, lease: bytes, loader: _Loader, ttl_ms: int) -> bytes:
         async def renew() -> bool:
             await self._try(cache.RENEW, entry, owner, self._lease_ms)
             return True
@@ -237,7 +237,8 @@ class Cache(OnceRecipe):
         finally:
             renewal.stop()
         load_ms = round(1000 * (monotonic() - started_at))
-        await shielded(self._try, cache.STORE, entry, owner, data, self._jittered(ttl_ms), self._stale_ms, load_ms)
+        times_ms = self._jittered(ttl_ms), self._stale_ms, load_ms
+        await shielded(self._try, cache.STORE, entry, owner, lease, data, *times_ms)
         return data
 
     async def _load_locally(self, entry: _Entry, loader: _Loader, deadline: float) -> bytes:

@@ -60,11 +60,14 @@ def test_a_late_copy_of_a_read_does_not_undo_an_invalidation(server, is_invalida
         return "old"
 
     with Client(HOST, server.port) as client:
-        cache, requests = recipes.Cache(client, "prices", ttl_s=3600), []
+        cache, requests = recipes.Cache(client, "prices", ttl_s=3600, lease_s=3600, wait_timeout_s=0.1), []
         read = cache._optional_scripts[READ]
         cache._optional_scripts[READ] = lambda *request: requests.append(request) or read(*request)
         assert cache.get_or_load("tea", load) == "old"
         assert cache.get("tea") == (None if is_invalidated else "old")
+        # A caller that found a lease would store nothing.
+        cache.get_or_load("tea", lambda: "new")
+        assert cache.get("tea") == ("new" if is_invalidated else "old")
 
 
 def test_a_step_repeated_on_a_new_connection_still_waits_for_the_replica(tmp_path):

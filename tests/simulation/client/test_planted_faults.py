@@ -60,7 +60,12 @@ IN_SCRIPTS = [
         "a logout is undone",
     ),
     ("one_loader_runs_for_a_key", " and lease_until_ms <= now_ms", "", "too many loads"),
-    ("no_load_outlasts_an_invalidation", "if is_owner then store", "if true then store", "an old value has survived"),
+    (
+        "no_load_outlasts_an_invalidation",
+        "if entry[1] == ARGV[3] then store",
+        "if true then store",
+        "an old value has survived",
+    ),
     ("increments_count_once", *WITHOUT_RECEIPTS, "counted twice"),
     (
         "a_copy_is_old_for_at_most_its_ttl",

@@ -23,7 +23,7 @@ from typing import Final
 from trivet_client.recipes.shared.lua import NOW
 from trivet_client.recipes.shared.receipts import once
 
-# ARGV starts with the caller's ID or its whole `owner`, and the ending of its fields.
+# ARGV starts with the caller's ID, and the ending of its fields.
 _FUNCTIONS: Final = (
     NOW
     + """
@@ -33,7 +33,7 @@ local fresh_until, stale_until, load = 'fresh_until_ms' .. ending, 'stale_until_
 local entry = redis.call('HMGET', key, owner, lease_until, fresh_until, stale_until, load,
     'is_set', 'fresh_until_ms', 'stale_until_ms')
 local is_set = entry[6] and entry[6] == entry[7]
-local is_owner, lease_until_ms = string.sub(entry[1] or '', 1, #ARGV[1]) == ARGV[1], tonumber(entry[2] or 0)
+local is_owner, lease_until_ms = string.match(entry[1] or '', '^(.*):') == ARGV[1], tonumber(entry[2] or 0)
 local fresh_until_ms, stale_until_ms = tonumber(entry[3] or 0), tonumber(entry[4] or 0)
 
 local function usable_value()
@@ -100,8 +100,10 @@ if is_owner then redis.call('HDEL', key, owner, lease_until) end
 return usable_value()
 """
 
-# Further ARGV: those of store().
-STORE: Final = f"{_FUNCTIONS} if is_owner then store(unpack(ARGV, 3)) end"
+# Further ARGV: the `owner` that READ has returned, and those of store(). It also ends the lease of a late READ.
+STORE: Final = f"""{_FUNCTIONS}
+if entry[1] == ARGV[3] then store(unpack(ARGV, 4)) elseif is_owner then redis.call('HDEL', key, owner, lease_until) end
+"""
 
 # It empties the hash field by field: while the slot moves, a script cannot use a key that it has deleted.
 SET: Final = once(f"""{_FUNCTIONS}
