@@ -103,7 +103,7 @@ class Kubernetes:
     def _order(self, order: str, host: str) -> None:
         self._process.stdin.write(f"{order} {host}\n".encode())
         self._process.stdin.flush()
-        assert self._process.stdout.readline() == b"done\n"
+        assert self._process.stdout.readline() == b"done\n", "the machines have ended; see the captured stderr"
 
 
 @contextmanager

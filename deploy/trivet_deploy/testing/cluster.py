@@ -284,7 +284,7 @@ def _read_view(server: Server) -> Sequence[NodeView]:
 
 
 def _hidden_replica(server: Server) -> str:
-    """Clients do not use a replica, or wait for it, until the node that they ask has heard that it has its data."""
+    """Return which replica the node lists as loading, or an empty text. Clients do not use it, or wait for it."""
     if not server.backend.is_trivet:
         # Redis and Valkey list a replica as loading until something is written.
         return ""

@@ -286,7 +286,7 @@ class ServerGroup(ABC):
         self.wait_healthy()
 
     def wait_healthy(self, timeout_s: float | None = None) -> None:
-        """Return when all nodes run, have their roles and know each other.
+        """Return when all nodes run, have their roles, know each other, and name their replicas to clients.
 
         By default, wait for 30 seconds, or for a second for each server if that is longer.
         """
