@@ -109,6 +109,23 @@ def test_moved_keys_survive_restarts(move):
     assert move.system.call(move.source, "DBSIZE") == 0
 
 
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_a_silent_replica_of_the_target_holds_a_move_up_until_the_cluster_marks_it_as_failed(move, has_failed):
+    system = move.system
+    configure(system, system.nodes, "repl-timeout", 60)
+    if has_failed:
+        move.replica.pause()
+    else:
+        system.world.cut([move.target], [move.replica])
+    system.world.run(10_000)
+    demand(system, move.source, *move.request)
+    system.world.run(10_000)
+    assert move.state(move.source) == ("success" if has_failed else "failed")
+    system.heal()
+    move.check_owner(move.target if has_failed else move.source)
+    assert system.call(move.replica, "DBSIZE") == (len(KEYS) if has_failed else 0)
+
+
 def test_the_documented_rights_suffice(move):
     rules = documented_rules("`masteruser`")
     rules += documented_rules(

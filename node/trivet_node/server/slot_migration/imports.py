@@ -17,7 +17,7 @@ from typing import Final
 
 from trivet_node.clients.client import CLOSE_NOW, PRIMARY, Client
 from trivet_node.cluster import slot_ledger, slot_migration
-from trivet_node.cluster.nodes import NEVER
+from trivet_node.cluster.nodes import FAIL, NEVER
 from trivet_node.cluster.slot_export import GRANTED
 from trivet_node.cluster.slot_migration import (
     CLAIM_MS,
@@ -185,7 +185,7 @@ def _reply_when_replicated(server: Server, client: Client, offset: int) -> None:
         client.reply.ok()
         return
     replicas = server.replication.replicas
-    wanted = len(replicas.in_state(ONLINE))
+    wanted = _wanted_replicas(server, offset)
     wait = ReplicaWait(client, server.monotonic_ms + _REPLICA_WAIT_MS, replicas, offset, wanted)
     if wait.count() >= wanted:
         client.reply.ok()
@@ -194,12 +194,24 @@ def _reply_when_replicated(server: Server, client: Client, offset: int) -> None:
     request_acknowledgements(server)
 
 
+def _wanted_replicas(server: Server, offset: int) -> int:
+    """Return how many replicas must acknowledge `offset`. A failed one stays connected until `repl-timeout`."""
+    online = server.replication.replicas.in_state(ONLINE)
+    if server.cluster is None:
+        return len(online)
+    state = server.cluster.state
+    heard_ms = server.monotonic_ms - state.options.node_timeout_ms
+    silent = [each for each in online if each.acknowledged < offset and each.acknowledged_ms < heard_ms]
+    failed = [each for each in state.replicas_of(state.myself) if each.flags & FAIL != 0]
+    return len(online) - min(len(silent), len(failed))
+
+
 def prepare(server: Server, importing: Import, state: ClusterState) -> int:
     """Return the epoch that this node reserves to claim the slots. Raises CommandError if the replicas lag."""
     now_ms = server.monotonic_ms
     replicas = server.replication.replicas
     synced = replicas.count_acknowledged(importing.synced_offset) if importing.synced_offset != NEVER else 0
-    if synced < len(replicas.in_state(ONLINE)):
+    if synced < _wanted_replicas(server, importing.synced_offset):
         raise CommandError(b"TRYAGAIN Replicas of the target lack some keys")
     importing.epoch = slot_migration.reserve_epoch(state)
     importing.claim_until_ms = now_ms + CLAIM_MS
