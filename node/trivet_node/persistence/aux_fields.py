@@ -22,6 +22,8 @@ _SHARD: Final = b"repl-shard"
 _SOURCE: Final = b"repl-source"
 # History.last_write and the offset, as `FROM:TO`, if they differ. It does not hold for the offset of a later line.
 _IDLE: Final = b"repl-idle"
+# Marks the base of an append-only file that a node has created at a start without keys.
+EMPTY_START: Final = b"trivet-empty-start"
 _SOURCE_MAX: Final = 262
 # Redis reads annotations of up to 1024 bytes.
 _ANNOTATED_IDS_MAX: Final = 8

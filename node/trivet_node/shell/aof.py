@@ -58,6 +58,8 @@ class AofFiles(AofControl):
         # Whether someone had edited the loaded files, and whether a repair had cut them.
         self.was_edited = False
         self.was_repaired = False
+        # See FileLoading.
+        self.continues_empty_start = False
         self._checksums = Checksums()
         # The folder stays the same if `dir` changes later.
         self._directory = Path()
@@ -105,7 +107,7 @@ class AofFiles(AofControl):
                 await self._host.sleep(0)
         self._manifest, self._checksums, self.history_point = loading.manifest, loading.checksums, loading.point
         self.was_edited, self.was_repaired = bool(loading.edit), loading.manifest.is_repaired
-        self._loaded_times = loading.times
+        self._loaded_times, self.continues_empty_start = loading.times, loading.continues_empty_start
         loading.times.is_changed |= self.was_edited or self.was_repaired
         if loading.edit:
             result = "This replica copies its primary" if server.role.is_replica else "Replicas copy these data"
@@ -348,11 +350,11 @@ class AofFiles(AofControl):
     def _base_extension(self) -> str:
         return "rdb" if self._server.config.aof_use_rdb_preamble else "aof"
 
-    def _new_writer(self, *, in_frames: bool) -> KeyspaceWriter:
+    def _new_writer(self, *, in_frames: bool, is_empty_start: bool = False) -> KeyspaceWriter:
         """Return a writer for a new base file."""
         server = self._server
         if server.config.aof_use_rdb_preamble:
-            return self._saver.new_writer(is_aof_base=True, in_frames=in_frames)
+            return self._saver.new_writer(is_aof_base=True, in_frames=in_frames, is_empty_start=is_empty_start)
         annotation = time_annotation(int(server.keyspace.now_ms)) if server.config.aof_timestamp_enabled else b""
         pings = [record.encoded for record in server.sessions.records()] + server.scripts.shared.changes()
         pings += server.search.catalog.changes() + server.replication.shared_events.changes()
@@ -375,7 +377,8 @@ class AofFiles(AofControl):
 
     async def _create_base(self) -> None:
         name = self._manifest.next_base_name(self._base_extension())
-        with contextlib.closing(self._new_writer(in_frames=False)) as writer:
+        is_empty = self._server.keyspace.size() == 0
+        with contextlib.closing(self._new_writer(in_frames=False, is_empty_start=is_empty)) as writer:
             await write_in_steps(self._host, self._directory / name, writer.chunks())
         self._checksums.earlier[name] = await self._checksum_of(self._directory / name)
         self._create_manifest(name)

@@ -62,6 +62,8 @@ class FileLoading:
         self.point: HistoryPoint | None = None
         # What shows that files with such a point were edited; None if nothing does.
         self.edit: str | None = None
+        # Whether the files began at a start without keys, and the node has had no replication stream since.
+        self.continues_empty_start = False
         self.checksums = Checksums()
         self.times = LoadedTimes()
         # The directory with the files as they were before a repair.
@@ -85,7 +87,9 @@ class FileLoading:
                 loader = AofLoader(server, path.name, file.read, has_omissions)
                 damage = yield from self._load(loader, count, sum(sizes[:index]), is_last=not any(sizes[index + 1 :]))
             has_omissions = loader.has_omissions()
+            self.continues_empty_start |= loader.is_empty_start
             if (commands := loader.commands()) is not None:
+                self.continues_empty_start &= not commands.point
                 self.times.add_file(self.manifest.files()[index].number, commands, loader.valid_bytes)
             if damage is not None:
                 yield from self._cut_at_damage(path, loader.intact_bytes(), damage, paths[index + 1 :])

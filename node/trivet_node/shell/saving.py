@@ -10,7 +10,7 @@ from typing import BinaryIO, Final, Protocol
 
 from trivet_node.keyspace.snapshots import KeyspaceSnapshot
 from trivet_node.metrics import latency
-from trivet_node.persistence.aux_fields import snapshot_aux_fields
+from trivet_node.persistence.aux_fields import EMPTY_START, snapshot_aux_fields
 from trivet_node.persistence.rdb_sink import end_frame
 from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
 from trivet_node.receipts.records import MARK
@@ -66,7 +66,9 @@ class KeyspaceSaver:
         self._host = process.host
         self._server = server
 
-    def new_writer(self, *, is_aof_base: bool = False, in_frames: bool = True) -> RdbWriter:
+    def new_writer(
+        self, *, is_aof_base: bool = False, in_frames: bool = True, is_empty_start: bool = False
+    ) -> RdbWriter:
         """Return a writer for a snapshot of the present keyspace."""
         server = self._server
         aux_fields = snapshot_aux_fields(
@@ -76,6 +78,8 @@ class KeyspaceSaver:
             self._process.memory_info()["used_memory"],
             is_aof_base=is_aof_base,
         )
+        if is_empty_start:
+            aux_fields.append((EMPTY_START, b"1"))
         if len(server.sessions) != 0:
             aux_fields.append((MARK, server.sessions.encode()))
         if scripts := server.scripts.shared.encode():

@@ -353,6 +353,48 @@ def test_a_replica_that_comes_too_late_keeps_its_data_until_an_operator_gives_th
     assert sizes(system, system.nodes) == [1, 1]
 
 
+@each(ALONE, UNWATCHED)
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_replica_keeps_its_data_if_an_emptied_primary_has_restarted_with_new_keys(simulate, shape, is_replaced):
+    """An operator who replaces the primary's files means the replica to copy them."""
+    system = simulate(shape)
+    primary, replica = system.nodes
+    fill(system, primary)
+    replica.kill()
+    empty(primary)
+    system.expect(lambda: primary.is_ready, "the start")
+    demand(system, primary, "SET", "early", "write")
+    demand(system, primary, "SAVE")
+    primary.kill()
+    if is_replaced:
+        ((path, data),) = [each for each in primary.storage.files().items() if each[0].endswith("dump.rdb")]
+        primary.storage.wipe()
+        primary.storage.put(path, data)
+        start(system, primary)
+        primary.kill()
+    start(system, primary)
+    replica.start()
+    system.world.run(LONG_MS)
+    if not is_replaced:
+        assert [system.call(node, "DBSIZE") for node in system.nodes] == [1, KEYS]
+        assert system.call(replica, *system.info(replica)["wait_command"].split()).startswith(b"OK")
+    assert sizes(system, system.nodes) == [1, 1]
+
+
+def test_a_restarted_first_primary_that_has_freed_its_backlog_replaces_the_data_of_its_replica(simulate):
+    system = simulate(UNWATCHED)
+    primary, replica = system.nodes
+    fill(system, primary)
+    replica.kill()
+    demand(system, primary, "CONFIG", "SET", "repl-backlog-ttl", 1)
+    system.expect(lambda: logged_at(primary, "Replication backlog freed"), "the end of the backlog")
+    fill(system, primary, "second")
+    primary.kill()
+    start(system, primary)
+    replica.start()
+    assert sizes(system, system.nodes) == [2 * KEYS] * 2
+
+
 @pytest.mark.parametrize("by_command", [False, True])
 def test_a_new_primary_does_not_take_the_data_of_another_one(simulate, by_command):
     system = simulate(UNWATCHED)

@@ -11,7 +11,7 @@ whose end was not on disk. In Redis, the replicas then delete their newer data t
 
 A primary that has lost all its files looks new, so it serves at once. Only others know better:
 
-    note_empty_start()   this node has loaded nothing
+    note_empty_start()   this node has loaded nothing, or only what it has served since such a start
     expect_replicas()    a sentinel knows a replica with data: clients wait for it as after begin()
     mention_own_data()   a replica says in its handshake that its keys have come from this address
     save_only_copy()     this node takes them as above. If it has served other data for long, the replica keeps them
@@ -68,10 +68,16 @@ def begin(server: Server, torn_point: HistoryPoint | None = None) -> None:
     pause.pause(server, BY_RECOVERY, DATA, NO_END_MS)
 
 
-def note_empty_start(server: Server) -> None:
-    """Call this if the files name no point of a history."""
-    if server.role.is_primary and server.keyspace.size() == 0 and server.config.replica_recovery_wait != 0:
-        server.replication.empty_start = EmptyStart(server.stopwatch.clock.monotonic_ms())
+def note_empty_start(server: Server, is_continued: bool) -> None:
+    """Call this if the files name no point of a history. `is_continued`: they come from an earlier empty start."""
+    if server.role.is_replica or server.config.replica_recovery_wait == 0:
+        return
+    now_ms = server.stopwatch.clock.monotonic_ms()
+    if server.keyspace.size() == 0:
+        server.replication.empty_start = EmptyStart(now_ms)
+    elif is_continued and server.cluster is None:
+        # The earlier process may have served these keys for long, so this one does not give them up.
+        server.replication.empty_start = EmptyStart(now_ms - _EMPTY_START_MS)
 
 
 def expect_replicas(server: Server) -> None:

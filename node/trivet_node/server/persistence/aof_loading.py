@@ -15,7 +15,7 @@ from trivet_node.clients.client import IN_TRANSACTION, PRIMARY, Client
 from trivet_node.command import Command, CommandError, look_up
 from trivet_node.keyspace.keyspace import EXPIRE_WAITS
 from trivet_node.persistence.aof_reader import AofReader, MalformedAof
-from trivet_node.persistence.aux_fields import HistoryPoint, annotated_point
+from trivet_node.persistence.aux_fields import EMPTY_START, HistoryPoint, annotated_point
 from trivet_node.persistence.rdb_format import MAGIC, MAGIC_COMPRESSED, MAGIC_VALKEY, RdbError
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.receipts.records import MARK
@@ -61,6 +61,7 @@ class AofLoader:
         # The offset after the last command that was applied. The rest can be a transaction without its EXEC.
         self.valid_bytes: int = 0
         self.keys_loaded: int = 0
+        self.is_empty_start: bool = False
         self._server: Server = server
         self._read: Callable[[int], bytes] = read
         self._head: bytes = read(len(MAGIC_VALKEY))
@@ -149,6 +150,7 @@ class AofLoader:
         for warning in snapshot.warnings:
             self._server.log.warning(warning)
         self.keys_loaded = snapshot.keys_loaded
+        self.is_empty_start = EMPTY_START in snapshot.aux_fields
         self.valid_bytes = snapshot.source.offset()
         self._commands = AofReader(self._read, self.valid_bytes, snapshot.source.take_buffered())
         self._snapshot = None
