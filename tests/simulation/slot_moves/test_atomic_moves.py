@@ -112,7 +112,12 @@ def test_moved_keys_survive_restarts(move):
 @pytest.mark.parametrize("has_failed", [False, True])
 def test_a_silent_replica_of_the_target_holds_a_move_up_until_the_cluster_marks_it_as_failed(move, has_failed):
     system = move.system
-    configure(system, system.nodes, "repl-timeout", 60)
+    configure(system, system.nodes, "repl-timeout", 60, "cluster-allow-replica-migration", "no")
+    # The failure of another replica must not count.
+    other = system.shards[2][1]
+    demand(system, other, "CLUSTER", "REPLICATE", move.target.state.myself.id)
+    system.world.run(1000)
+    other.kill()
     if has_failed:
         move.replica.pause()
     else:

@@ -202,8 +202,8 @@ def _wanted_replicas(server: Server, offset: int) -> int:
     state = server.cluster.state
     heard_ms = server.monotonic_ms - state.options.node_timeout_ms
     silent = [each for each in online if each.acknowledged < offset and each.acknowledged_ms < heard_ms]
-    failed = [each for each in state.replicas_of(state.myself) if each.flags & FAIL != 0]
-    return len(online) - min(len(silent), len(failed))
+    failed = [(each.host, each.port) for each in state.replicas_of(state.myself) if each.flags & FAIL != 0]
+    return len(online) - len([each for each in silent if (each.host(), each.listening_port) in failed])
 
 
 def prepare(server: Server, importing: Import, state: ClusterState) -> int:
