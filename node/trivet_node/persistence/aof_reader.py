@@ -9,6 +9,7 @@ from typing import Final, final
 
 from trivet_node.persistence.aof_marks import MARK_PREFIXES, MarkDecoder
 from trivet_node.persistence.aux_fields import (
+    NO_POINT,
     is_final_annotation,
     is_history_annotation,
     is_offset_annotation,
@@ -51,6 +52,8 @@ class AofReader:
         # The last annotation with a point of the replication history, and the bytes of the commands after it.
         self.point: bytes = b""
         self.bytes_since_point: int = 0
+        # Whether any annotation other than NO_POINT has named a point.
+        self.has_had_point: bool = False
         self.has_omissions: bool = False
         self.has_receipts: bool = False
         # The size of the last command.
@@ -144,4 +147,5 @@ class AofReader:
             self._history = point
             self.has_receipts = False
         self.point = point
+        self.has_had_point = self.has_had_point or line != NO_POINT.rstrip()
         self.bytes_since_point = 0

@@ -29,7 +29,7 @@ class EmptyStart:
     """A primary has started without data. It cannot know whether it is new, or has lost its files."""
 
     def __init__(self, started_ms: int) -> None:
-        # Monotonic.
+        # Monotonic. If an earlier process had the empty start, this is a time long ago.
         self.started_ms: int = started_ms
         # How often it has begun to take the data of a replica.
         self.attempts: int = 0

@@ -58,7 +58,7 @@ class AofFiles(AofControl):
         # Whether someone had edited the loaded files, and whether a repair had cut them.
         self.was_edited = False
         self.was_repaired = False
-        # See FileLoading.
+        # See FileLoading. An operator's edit ends that.
         self.continues_empty_start = False
         self._checksums = Checksums()
         # The folder stays the same if `dir` changes later.
@@ -107,7 +107,8 @@ class AofFiles(AofControl):
                 await self._host.sleep(0)
         self._manifest, self._checksums, self.history_point = loading.manifest, loading.checksums, loading.point
         self.was_edited, self.was_repaired = bool(loading.edit), loading.manifest.is_repaired
-        self._loaded_times, self.continues_empty_start = loading.times, loading.continues_empty_start
+        self.continues_empty_start = loading.continues_empty_start and not self.was_edited
+        self._loaded_times = loading.times
         loading.times.is_changed |= self.was_edited or self.was_repaired
         if loading.edit:
             result = "This replica copies its primary" if server.role.is_replica else "Replicas copy these data"

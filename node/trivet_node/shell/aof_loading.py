@@ -89,7 +89,7 @@ class FileLoading:
             has_omissions = loader.has_omissions()
             self.continues_empty_start |= loader.is_empty_start
             if (commands := loader.commands()) is not None:
-                self.continues_empty_start &= not commands.point
+                self.continues_empty_start &= not commands.has_had_point
                 self.times.add_file(self.manifest.files()[index].number, commands, loader.valid_bytes)
             if damage is not None:
                 yield from self._cut_at_damage(path, loader.intact_bytes(), damage, paths[index + 1 :])

@@ -354,10 +354,10 @@ def test_a_replica_that_comes_too_late_keeps_its_data_until_an_operator_gives_th
 
 
 @each(ALONE, UNWATCHED)
-@pytest.mark.parametrize("is_replaced", [False, True])
-def test_a_replica_keeps_its_data_if_an_emptied_primary_has_restarted_with_new_keys(simulate, shape, is_replaced):
-    """An operator who replaces the primary's files means the replica to copy them."""
-    system = simulate(shape)
+@pytest.mark.parametrize("way", ["killed", "stopped with a session", "given a snapshot"])
+def test_a_replica_keeps_its_data_if_an_emptied_primary_has_restarted_with_new_keys(simulate, shape, way):
+    """An operator who gives the primary a snapshot means the replica to copy it."""
+    system, is_replaced = simulate(shape), way == "given a snapshot"
     primary, replica = system.nodes
     fill(system, primary)
     replica.kill()
@@ -365,7 +365,12 @@ def test_a_replica_keeps_its_data_if_an_emptied_primary_has_restarted_with_new_k
     system.expect(lambda: primary.is_ready, "the start")
     demand(system, primary, "SET", "early", "write")
     demand(system, primary, "SAVE")
-    primary.kill()
+    if way == "stopped with a session":
+        pipeline(system, primary, ("RECEIPTS", "OPEN"), ("SET", "early", "again"))
+        primary.terminate()
+        system.expect(lambda: not primary.is_up, "the shutdown")
+    else:
+        primary.kill()
     if is_replaced:
         ((path, data),) = [each for each in primary.storage.files().items() if each[0].endswith("dump.rdb")]
         primary.storage.wipe()
