@@ -228,6 +228,27 @@ def test_a_restarted_primary_counts_only_its_running_time_as_the_wait_for_replic
     assert system.call(primary, "GET", "k") == b"v"
 
 
+def test_a_primary_waits_again_after_it_has_taken_newer_data(simulate):
+    """It has refused the other replicas meanwhile, and they may have more."""
+    system = simulate(Deployment(mode="async", sentinels=0, replicas=2, appendfsync="no"))
+    primary, stale, current = system.nodes
+    for replica, value in ((stale, b"1"), (current, b"2")):
+        demand(system, primary, "SET", "k", value)
+        system.world.run(200)
+        assert system.call(replica, "GET", "k") == value
+        replica.kill()
+    primary.lose_power(loses_all_unsynced=True)
+    primary.start()
+    system.world.run(800)
+    heal = system.world.network.delay(stale.address, 30)
+    stale.start()
+    run_until_logged(system, primary, "Taken the newer data")
+    heal()
+    system.world.run(300)
+    current.start()
+    assert system.call(primary, "GET", "k", limit_ms=10_000) == b"2"
+
+
 def test_a_primary_takes_newer_data_also_after_several_restarts(simulate):
     system = simulate(Deployment(mode="async", sentinels=0, appendfsync="no"))
     primary, replica = system.nodes

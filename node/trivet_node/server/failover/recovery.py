@@ -281,9 +281,8 @@ def _is_over(server: Server, recovery: Recovery, link: PrimaryLinkState) -> bool
     """Return whether this node has the newer data, or gives up."""
     if link.state == CONNECTED and server.replication.applied_offset() >= recovery.offset:
         server.log.warning(f"Taken the newer data of replica {recovery.name()}, up to offset {recovery.offset}")
-        if recovery.torn_id and server.replication.empty_start is not None:
-            # The other replicas were refused during the copy, and may have more.
-            recovery.waited_ms = 0
+        # The other replicas were refused during the copy, and may have more.
+        recovery.waited_ms = 0
         recovery.torn_id = b""
         return True
     if link.state >= TRANSFER:
