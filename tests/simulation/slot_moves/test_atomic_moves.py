@@ -98,6 +98,23 @@ def test_a_killed_source_leaves_no_key_on_the_target(move, state):
     move.check_target_is_empty()
 
 
+def test_a_source_that_has_lost_power_repeats_its_move_although_the_target_still_waits(simulate):
+    settings = {"repl-timeout": 60, "cluster-replica-no-failover": "yes"}
+    move = Move(simulate(Deployment(shards=3, sentinels=0, mode="async", appendfsync="always", settings=settings)))
+    system = move.system
+    move.advance_to("waiting-to-pause")
+    system.world.run(3000)
+    rival = ("CLUSTER", "SYNCSLOTS", "ESTABLISH", "a" * 40, move.source.state.myself.id, 0, 0)
+    assert "already being imported" in str(system.call(move.target, *rival))
+    move.source.lose_power()
+    system.world.run(3000)
+    move.source.start()
+    system.wait_until_whole()
+    assert move.state(move.target) == "waiting-for-paused"
+    move.advance_to("success")
+    move.check_owner(move.target)
+
+
 def test_moved_keys_survive_restarts(move):
     move.advance_to("success")
     # The target must find the keys in its own file.
