@@ -105,6 +105,18 @@ def test_a_rare_case(case):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(97500098, id="a restarted primary serves just before the check"),
+        pytest.param(97500101, id="a report of a failure arrives long after a partition"),
+    ],
+)
+def test_the_checks_wait_for_the_end_of_a_fault(seed):
+    check(run_plan(plan_of(seed)))
+
+
+@pytest.mark.long
 def test_a_disk_fails_between_a_write_without_a_reply_and_the_ping_after_it():
     check(run_plan(plan_with_short_timeouts(52000823)))
 

@@ -44,6 +44,8 @@ class Network:
         # What each piece to or from an address takes in addition.
         self.delays_us: dict[str, int] = {}
         self._stalled: dict[Pipe, int] = {}
+        # By this time, all that the ended cuts have held up has arrived.
+        self.repeats_until_us = 0
 
     def is_open(self, source: str, target: str) -> bool:
         return target in self._powered and (source, target) not in self._cuts
@@ -110,7 +112,9 @@ class Network:
             if self.lets_pass(pipe):
                 del self._stalled[pipe]
                 longest_us = min(self.scheduler.now_us - since_us, _REPEAT_MAX_US)
-                self.scheduler.call_later(int(longest_us * self.random.random() ** 3), pipe.deliver)
+                delay_us = int(longest_us * self.random.random() ** 3)
+                self.repeats_until_us = max(self.repeats_until_us, self.scheduler.now_us + delay_us)
+                self.scheduler.call_later(delay_us, pipe.deliver)
 
 
 class Pipe:

@@ -168,6 +168,8 @@ class Losses:
 
     def check(self, nodes: list[SimulatedNode]) -> None:
         """Raises BrokenRule."""
+        # A restarted primary may have begun to serve since the last sample.
+        self._excuse_older_primaries()
         for node in [each for each in self._unheard_ms if each not in nodes]:
             self._excuse_unheard(node)
         for slot, writes in self._writes.items():
