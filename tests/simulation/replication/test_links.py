@@ -228,7 +228,8 @@ def test_a_restarted_primary_counts_only_its_running_time_as_the_wait_for_replic
     assert system.call(primary, "GET", "k") == b"v"
 
 
-def test_a_primary_waits_again_after_it_has_taken_newer_data(simulate):
+@pytest.mark.parametrize("has_copied", [True, False])
+def test_a_primary_waits_again_after_it_has_tried_to_take_newer_data(simulate, has_copied):
     """It has refused the other replicas meanwhile, and they may have more."""
     system = simulate(Deployment(mode="async", sentinels=0, replicas=2, appendfsync="no"))
     primary, stale, current = system.nodes
@@ -242,7 +243,10 @@ def test_a_primary_waits_again_after_it_has_taken_newer_data(simulate):
     system.world.run(800)
     heal = system.world.network.delay(stale.address, 30)
     stale.start()
-    run_until_logged(system, primary, "Taken the newer data")
+    run_until_logged(system, primary, "Taking the newer data")
+    if not has_copied:
+        stale.kill()
+    run_until_logged(system, primary, "Taken the newer data" if has_copied else "Continuing without the data")
     heal()
     system.world.run(300)
     current.start()

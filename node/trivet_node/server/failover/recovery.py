@@ -252,8 +252,7 @@ def tick(server: Server) -> None:
     if link is not None and server.role.is_recovering():
         if not _is_over(server, recovery, link):
             return
-        recovery.state = WAITS_FOR_REPLICAS
-        roles.become_primary(server, Cause.RECOVERY)
+        _wait_again(server, recovery)
     has_waited = recovery.waited_ms >= server.config.replica_recovery_wait
     if server.role.is_replica or (has_waited and not _take_best_offer(server, recovery)):
         end(server)
@@ -264,8 +263,13 @@ def refused(server: Server) -> None:
     recovery = server.replication.recovery
     if server.role.is_recovering():
         _log_failure(server, recovery, "it does not send them")
-        recovery.state = WAITS_FOR_REPLICAS
-        roles.become_primary(server, Cause.RECOVERY)
+        _wait_again(server, recovery)
+
+
+def _wait_again(server: Server, recovery: Recovery) -> None:
+    """End an attempt to copy. The other replicas were refused meanwhile, and may have more."""
+    recovery.state, recovery.waited_ms = WAITS_FOR_REPLICAS, 0
+    roles.become_primary(server, Cause.RECOVERY)
 
 
 def _count_time(server: Server, recovery: Recovery) -> None:
@@ -281,8 +285,6 @@ def _is_over(server: Server, recovery: Recovery, link: PrimaryLinkState) -> bool
     """Return whether this node has the newer data, or gives up."""
     if link.state == CONNECTED and server.replication.applied_offset() >= recovery.offset:
         server.log.warning(f"Taken the newer data of replica {recovery.name()}, up to offset {recovery.offset}")
-        # The other replicas were refused during the copy, and may have more.
-        recovery.waited_ms = 0
         recovery.torn_id = b""
         return True
     if link.state >= TRANSFER:
