@@ -19,7 +19,9 @@ def test_a_search_equals_a_plain_scan(seed):
 def test_a_target_that_hides_no_keys_is_found(monkeypatch):
     monkeypatch.setattr(answers, "_keys_of_source", lambda *_: [])
     with pytest.raises(AssertionError, match="counts a document twice"):
-        run_seed(0, faults=["none"], moves=["by_keys"])
+        # Not every seed has a search in the right moment, and a change of the protocols changes which ones do.
+        for seed in range(10):
+            run_seed(seed, faults=["none"], moves=["by_keys"])
 
 
 @pytest.mark.release
