@@ -123,6 +123,8 @@ def test_an_unreachable_replica_does_not_stop_the_primary() -> None:
     assert primary.replication_info("role") == "slave"
     primary.tick(100)
     assert primary.replication_info("role") == "master"
+    # Other replicas get their time again.
+    run_for(primary, 1500)
     assert primary.send_request("GET", "old") == b"$1\r\n1\r\n"
 
 
