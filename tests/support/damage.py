@@ -79,6 +79,7 @@ class Damage:
         self._stop(self.replica, signal.SIGKILL)
         self._stop(self.primary, signal.SIGKILL)
         self._wait_for_flag(self.primary, "fail")
+        self._wait_for_flag(self.replica, "fail")
 
     def empty_primary(self) -> None:
         self._stop(self.replica, signal.SIGKILL)
@@ -89,6 +90,7 @@ class Damage:
         self._stop(self.replica, signal.SIGKILL)
         self._stop(self.primary, signal.SIGSTOP)
         self._wait_for_flag(self.primary, "fail")
+        self._wait_for_flag(self.replica, "fail")
 
     def _stop(self, port: int, number: signal.Signals) -> None:
         pid = self.cluster.pid(port)
