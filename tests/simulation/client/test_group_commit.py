@@ -53,16 +53,18 @@ async def test_waiters_at_the_limit_of_connections_delay_no_renewal(shell, trive
 
 
 @pytest.mark.trivet_seeds(1)
+@pytest.mark.shells("asyncio")
 async def test_a_group_takes_megabytes_and_an_oversized_job_harms_no_other(shell, trivet_sentinels):
+    """The order of the jobs decides the time, and only asyncio starts tasks in a fixed order."""
     async with connect(shell, trivet_sentinels) as client:
         await client.config_set("proto-max-bulk-len", "1mb")
         queue = shell.WorkQueue(client, "a", replicas=1)
         await queue.enqueue("first")
         async with trivet_sentinels.clients_slow(200):
-            started_at, sizes = monotonic(), [1_100_000, *[500_000] * 20]
-            error, *receipts = await together(*(partial(after, 0, queue.enqueue, b"x" * size) for size in sizes))
+            started_at, sizes = monotonic(), [*[500_000] * 10, 1_100_000, *[500_000] * 10]
+            receipts = await together(*(partial(after, 0, queue.enqueue, b"x" * size) for size in sizes))
             assert monotonic() - started_at < 2.5
-    assert isinstance(error, ClientError) and {each.replicas for each in receipts} == {1}
+    assert isinstance(receipts.pop(10), ClientError) and {each.replicas for each in receipts} == {1}
 
 
 @pytest.mark.parametrize("stall_at_s", [0.25, 0.35, 0.5, 0.9])
