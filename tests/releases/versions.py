@@ -29,6 +29,7 @@ COMMITS = {
     "0.6": "6f954c9d",
     "0.7": "6fdf364a",
     "0.8": "4b394ba2",
+    "0.9": "ffc16d86",
 }
 RELEASES = tuple(COMMITS)
 # git ignores this directory.
