@@ -4,11 +4,10 @@ import re
 
 import pytest
 
+from tests.simulation.checking import check, loaded
 from tests.support.manual import ROOT
 from trivet_deploy.internal.selftest.excuses import Reason
-from trivet_deploy.internal.selftest.load import Load
 from trivet_deploy.internal.selftest.operator import Operator
-from trivet_deploy.internal.selftest.rules import watch_rules
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.machine import BrokenRule
 from trivet_sentinel.machine import sightings
@@ -23,21 +22,6 @@ IDLE_SLOT = 16_000
 
 def needless_loss():
     return pytest.raises(BrokenRule, match=r"^needless loss:")
-
-
-def loaded(system):
-    watch_rules(system)
-    load = Load(system, ["log"])
-    load.start()
-    system.world.run(1000)
-    return load
-
-
-def check(load, *gone):
-    load.system.heal(without=frozenset(gone))
-    load.system.wait_until_whole(without=frozenset(gone))
-    load.check(frozenset(gone))
-    return set(load.system.excuses.counts())
 
 
 def lag_and_fail(system, primary, replica):
@@ -124,6 +108,19 @@ def test_a_move_of_another_slot_excuses_no_loss(simulate, is_atomic):
     system.world.run(100)
     # This is how a sentinel promotes, so the check does not take it for an operator's decision.
     assert system.call(replica, "CLUSTER", "FAILOVER", "TAKEOVER", 100) == b"OK"
+    with needless_loss():
+        check(load, primary)
+
+
+def test_a_move_by_keys_that_the_replica_has_seen_end_excuses_no_loss(simulate):
+    system = simulate(THREE)
+    load, (primary, replica) = loaded(system), system.shards[0]
+    system.operator.complete(Operator(system).move_slot(load.slots[1], system.shards[0], is_atomic=False))
+    system.world.run(2000)
+    load.stop()
+    primary.kill()
+    system.expect(lambda: replica.is_primary, "the failover")
+    assert system.call(replica, "DEL", "{ac}log:0") == 1
     with needless_loss():
         check(load, primary)
 

@@ -86,6 +86,8 @@ class SimulatedNode(SimulatedServer):
         self._paid_changes = 0
         # Of the running process, or of the last one.
         self._node: Node | None = None
+        # Of the last process before that one which had any.
+        self._former_state: ClusterState | None = None
 
     def arguments(self) -> Sequence[str]:
         options = [word for name, value in self.settings.items() for word in (f"--{name}", *str(value).split(" "))]
@@ -95,6 +97,8 @@ class SimulatedNode(SimulatedServer):
         names = [command.name for command in COMMANDS]
         config = load_config(self.arguments(), lambda path: [file_text(host.disk.read(Path(path)))], names)
         host.disk.enter(config.dir)
+        if self.has_run and self.server.cluster is not None:
+            self._former_state = self.state
         self._node = node = Node(NodeProcess(host), config)
         node.server.scripts.uses_bridge = False
         self._paid_changes = 0
@@ -108,8 +112,10 @@ class SimulatedNode(SimulatedServer):
 
     @property
     def state(self) -> ClusterState:
-        assert self.server.cluster is not None
-        return self.server.cluster.state
+        """The latest state in the cluster. A process can end before it has one, for example on a full disk."""
+        state = self._former_state if self.server.cluster is None else self.server.cluster.state
+        assert state is not None
+        return state
 
     @property
     def has_run(self) -> bool:

@@ -40,6 +40,7 @@ class Conditions:
         self._uncorrected: set[SimulatedNode] = set()
         # For a replica: the process that has had the stream of its shard, and when it had that last.
         self._followers: dict[SimulatedNode, tuple[Server, float]] = {}
+        self._reached_ms: dict[SimulatedNode, float] = {}
         self._in_step_ms: dict[SimulatedNode, float] = {}
         # When each node last had no fault, and when it last ran.
         self._sound_ms: dict[SimulatedNode, float] = {}
@@ -81,9 +82,9 @@ class Conditions:
         """Return the last process of a replica that has had the stream of its shard. It may have ended."""
         return self._followers[node][0] if node in self._followers else None
 
-    def followed_ms(self, node: SimulatedNode) -> float:
-        """Return when a replica was last connected to its primary."""
-        return self._followers[node][1] if node in self._followers else _NEVER
+    def reached_ms(self, node: SimulatedNode) -> float:
+        """Return when the stream could last reach a replica. A silent link stays open for `repl-timeout`."""
+        return self._reached_ms.get(node, _NEVER) if node in self._followers else _NEVER
 
     def has_led(self, node: SimulatedNode) -> bool:
         """Return whether a node has been a primary that ran, no longer ago than a replica's data stay valid."""
@@ -176,6 +177,8 @@ class Conditions:
             primary = next((each for each in self._system.shard_of(node) if each.address == link.host), None)
             if primary is not None:
                 self._followers[node] = node.server, self._world.now_ms
+                if primary.is_running and node.is_running and self._world.is_open(primary, node):
+                    self._reached_ms[node] = self._world.now_ms
                 # A replica that is paused or cut off may not know yet that its primary has lost everything.
                 if primary.is_ready and primary.server.replication.history.id == node.server.replication.history.id:
                     self._copies |= {node, primary}

@@ -294,7 +294,7 @@ class Losses:
     def _excuse_promotion(self, node: SimulatedNode, reason: Reason | None) -> None:
         """Excuse what a promoted node lacks. An inherited import loses no write, so even a handover may cause one."""
         now_ms = self._world.now_ms
-        known_ms = max(self._conditions.in_step_ms(node), self._conditions.followed_ms(node) - _AFTERMATH_MS)
+        known_ms = max(self._conditions.in_step_ms(node), self._conditions.reached_ms(node) - _AFTERMATH_MS)
         for move in self._key_moves(node, known_ms) if self._system.was_async else ():
             self._excuses.grant(Excuse(Reason.OPEN_IMPORT, move.nodes, 1 << move.slot, now_ms, math.inf))
         if reason is Reason.FORCED:
