@@ -245,8 +245,9 @@ def is_forgotten(state: ClusterState, node_id: str) -> bool:
 
 
 def replace_failing_address(state: ClusterState, node: ClusterNode, record: NodeRecord, sender_host: str) -> None:
-    """Update the address of a failing node from the record of a node that still reaches it."""
-    if node.is_failing() and record.flags & (PFAIL | FAIL | NO_ADDRESS) == 0 and record.host:
+    """Update the address of a failing node, or of one without an address, from the record of a node that reaches it."""
+    is_lost = node.is_failing() or node.flags & NO_ADDRESS != 0
+    if is_lost and record.flags & (PFAIL | FAIL | NO_ADDRESS) == 0 and record.host:
         _move(state, node, host_as_heard(record.host, sender_host), record)
 
 

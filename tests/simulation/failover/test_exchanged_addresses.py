@@ -8,7 +8,6 @@ from tests.simulation.failover.copies import KEYS, WATCHED, fill, sizes
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.xfail(strict=True, reason="the primary asks gossip for the address only when it has stopped waiting")
 def test_a_primary_with_older_data_finds_its_replica_before_it_serves(simulate):
     system = simulate(attrs.evolve(WATCHED, appendfsync="", settings={"save": "3600 1"}))
     primary, replica = system.shards[0]
