@@ -105,17 +105,19 @@ def parse_line(line: str, asked: Address) -> NodeView:
     )
 
 
-def views_of_shards(shards: Iterable[Shard]) -> list[NodeView]:
+def views_of_shards(shards: Iterable[Shard], *, tells_loading: bool = False) -> list[NodeView]:
     """Return the nodes in a reply to CLUSTER SHARDS, which has no epochs, bus ports and open slots.
 
     Only this reply tells to which shard a failed primary has belonged. Its `primary_id` is that of its successor.
+    With `tells_loading`, a node that is listed as loading has the flag `loading`.
     """
     views = []
     for shard in shards:
         primary = shard.primary
         slots = tuple(f"{first}-{last}" for first, last in shard.slots)
         for node in shard.nodes:
-            flags = frozenset(["master" if node.is_primary else "slave", *["fail"] * node.has_failed])
+            states = ["fail"] * node.has_failed + ["loading"] * (tells_loading and node.health == "loading")
+            flags = frozenset(["master" if node.is_primary else "slave", *states])
             followed = "" if primary is None or node is primary else primary.id
             views.append(NodeView(node.id, node.endpoint, 0, flags, followed, 0, slots if node is primary else ()))
     return views

@@ -114,7 +114,7 @@ def slots_problem(known: Sequence[NodeView], primaries: Iterable[NodeSample]) ->
 
 
 def views_problem(nodes: Iterable[NodeSample], *, needs_replicas: bool = False) -> str:
-    """The nodes of a cluster must agree about all roles, and regard no node as failed."""
+    """The nodes of a cluster must agree about all roles, and regard no node as failed or loading."""
     first: Sequence[NodeView] = ()
     is_agreed = True
     for node in nodes:
@@ -122,6 +122,9 @@ def views_problem(nodes: Iterable[NodeSample], *, needs_replicas: bool = False) 
             continue
         if failed := [other.name for other in node.known if other.is_member and not other.is_usable]:
             return f"{node.address} regards {', '.join(failed)} as failed"
+        if loading := [other.name for other in node.known if "loading" in other.flags]:
+            # Clients do not use such a replica, or wait for it.
+            return f"{node.address} regards {', '.join(loading)} as loading"
         is_agreed = is_agreed and (not first or roles(first) == roles(node.known))
         first = first or node.known
     if not is_agreed:

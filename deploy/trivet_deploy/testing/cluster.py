@@ -181,7 +181,6 @@ class LocalCluster(BreakableGroup):
             return (
                 first_problem(self._nodes(), lambda node: node.ask("health", _own_problem))
                 or readiness.views_problem(samples, needs_replicas=self._shape.replicas > 0)
-                or first_problem(self._nodes(), lambda node: node.ask("view", _hidden_replica))
                 or self._sentinel_problem(min(self._shape.replicas, 1))
             )
         except (OSError, ErrorReply) as error:
@@ -280,16 +279,8 @@ def _read_view(server: Server) -> Sequence[NodeView]:
         shards = [
             attrs.evolve(each, slots=sum((ranges.get(node.id, ()) for node in each.nodes), ())) for each in shards
         ]
-    return views_of_shards(shards)
-
-
-def _hidden_replica(server: Server) -> str:
-    """Return which replica the node lists as loading, or an empty text. Clients do not use it, or wait for it."""
-    if not server.backend.is_trivet:
-        # Redis and Valkey list a replica as loading until something is written.
-        return ""
-    nodes = (node for shard in parse_shards(server.call("CLUSTER", "SHARDS"), server.address) for node in shard.nodes)
-    return next((f"regards {node.address} as loading" for node in nodes if node.health == "loading"), "")
+    # Redis and Valkey list a replica as loading until something is written.
+    return views_of_shards(shards, tells_loading=server.backend.is_trivet)
 
 
 def _own_problem(server: Server) -> str:

@@ -180,7 +180,8 @@ class ClusterMachine:
         state = self.state
         if state.todo & SCHEDULE_CHECKS != 0 or self._checks_version != state.table.version:
             self._schedule_checks()
-        due_ms = earliest(self._next_node_check_ms, earliest(state.announce_at_ms, election.due_ms(state)))
+        announce_ms = state.now_ms if state.todo & ANNOUNCE != 0 else state.announce_at_ms
+        due_ms = earliest(self._next_node_check_ms, earliest(announce_ms, election.due_ms(state)))
         due_ms = earliest(earliest(due_ms, self._save_at_ms), manual_failover.due_ms(state))
         return earliest(due_ms, confirmation.due_ms(state))
 

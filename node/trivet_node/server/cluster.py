@@ -185,7 +185,6 @@ def report_link(server: Server) -> None:
         _report_replication(server, state)
         if state.todo & ANNOUNCE != 0:
             # Until the other nodes hear of it, they hide this replica from clients.
-            state.announce_at_ms = state.now_ms
             server.drivers.cluster_bus.perform(ResetTimer())
 
 

@@ -223,7 +223,7 @@ def _establish(server: Server, client: Client, arguments: list[bytes]) -> None:
             raise CommandError(b"ERR Target node does not agree about current slot ownership")
         # A source that has lost power has not closed its connection. Its new move replaces the silent one.
         heard_ms = server.monotonic_ms - state.options.node_timeout_ms
-        rivals = [other for other in server.slot_imports if other.migration.slots & migration.slots]
+        rivals = imports.overlapping(server, migration)
         if any(other.client is None or other.migration.acknowledged_ms >= heard_ms for other in rivals):
             raise CommandError(b"ERR Slot is already being imported on the target by a different migration")
     imports.establish(server, client, migration)

@@ -62,11 +62,16 @@ def find(server: Server, name: str) -> Import | None:
     return None
 
 
+def overlapping(server: Server, migration: Migration) -> list[Import]:
+    """Return the imports that have one of the slots of `migration`."""
+    return [each for each in server.slot_imports if each.migration.slots & migration.slots]
+
+
 def establish(server: Server, client: Client, migration: Migration) -> None:
     """Start to import slots. `client` is the source, or this node's primary, which imports the slots."""
     now_ms = server.monotonic_ms
     is_tracked = client.flags & PRIMARY != 0
-    for other in [each for each in server.slot_imports if each.migration.slots & migration.slots]:
+    for other in overlapping(server, migration):
         _end(server, other, "Another migration of the same slots has begun")
     staged = new_staging_keyspace(server.keyspace)
     staged.lazyfree = server.keyspace.lazyfree
@@ -202,6 +207,8 @@ def _wanted_replicas(server: Server, offset: int) -> int:
     state = server.cluster.state
     heard_ms = server.monotonic_ms - state.options.node_timeout_ms
     silent = [each for each in online if each.acknowledged < offset and each.acknowledged_ms < heard_ms]
+    if not silent:
+        return len(online)
     failed = [(each.host, each.port) for each in state.replicas_of(state.myself) if each.flags & FAIL != 0]
     return len(online) - len([each for each in silent if (each.host(), each.listening_port) in failed])
 
