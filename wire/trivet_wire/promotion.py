@@ -20,6 +20,8 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 OUTDATED_DELAY_MS: Final = 5000
+# The answer to a sentinel's FAILOVER of a restarted primary that has served nothing, and will not serve any more.
+STEPPED_DOWN: Final = "ERR This master has stepped down, because the target has newer data. Promote the target."
 
 
 class Copy(IntEnum):

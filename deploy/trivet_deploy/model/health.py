@@ -630,6 +630,11 @@ def _advise_on_missing_primary(sample: FleetSample) -> str:
 
 
 def _advise_on_wait(sample: FleetSample) -> str:
+    if any("waiting_replica" in node.info for node in sample.nodes):
+        return (
+            "The primary and this replica have different data, and both serve them. If those of the primary are right, "
+            "send that command: the replica then follows, and sets its own data aside in a file."
+        )
     text = (
         "Start the missing node with its files, and no write is lost. Accept the loss only if they are gone for good."
     )

@@ -28,9 +28,9 @@ class Offer:
 class EmptyStart:
     """A primary has started without data. It cannot know whether it is new, or has lost its files."""
 
-    def __init__(self, started_ms: int) -> None:
-        # Monotonic. If an earlier process had the empty start, this is a time long ago.
-        self.started_ms: int = started_ms
+    def __init__(self, young_until_ms: int | None) -> None:
+        # Until this monotonic time, it gives up its writes for a replica's data; None if an earlier process wrote them.
+        self.young_until_ms: int | None = young_until_ms
         # How often it has begun to take the data of a replica.
         self.attempts: int = 0
         # The replicas that it has synchronized, by name. They have no data from before its start.
@@ -61,14 +61,9 @@ class Recovery:
         self.counted_at_ms: int = 0
         # The replicas that have refused to send their data.
         self.refused: set[str] = set()
-        # The replicas with newer data whose last write is torn, by name.
+        # The replicas that wait because their data may be newer, by name.
         self.offers: dict[str, Offer] = {}
-        # The replica with newer data, its offset, and how long this node has tried to reach it.
-        self.host: str = ""
-        self.port: int = 0
+        # The name of the replica whose data this node copies, its offset, and how long this node has tried to reach it.
+        self.source: str = ""
         self.offset: int = 0
         self.unreached_ms: int = 0
-
-    def name(self) -> str:
-        """Return the replica's address for the log."""
-        return f"{self.host}:{self.port}"

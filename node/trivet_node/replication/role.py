@@ -89,8 +89,12 @@ class Role:
         return self.data_shard_id != self.shard_id
 
     def is_recovering(self) -> bool:
-        """Return whether this node is a replica only to take newer data, and becomes the primary again."""
+        """Return whether this node is a replica only to take newer data, and is a primary for all others."""
         return self.is_replica and self.cause is Cause.RECOVERY
+
+    def reported_link(self) -> PrimaryLinkState | None:
+        """Return the link that INFO, ROLE and HELLO show; None if they show the role of a primary."""
+        return None if self.is_recovering() else self.link
 
     def _assert_valid(self, is_promotion: bool, cause: Cause) -> None:
         assert self.is_replica or not is_promotion, "a primary cannot be promoted"

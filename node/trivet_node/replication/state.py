@@ -9,7 +9,7 @@ from trivet_node.replication.digest import Digest
 from trivet_node.replication.failover import Failover
 from trivet_node.replication.history import History
 from trivet_node.replication.primary_link import PrimaryLinkState
-from trivet_node.replication.recovery import EmptyStart, Recovery
+from trivet_node.replication.recovery import EmptyStart, Offer, Recovery
 from trivet_node.replication.replicas import Replicas
 from trivet_node.replication.role import Role
 from trivet_node.replication.writes import EVENTS_MARK
@@ -56,6 +56,8 @@ class Replication:
         self.recovery: Recovery = Recovery()
         # None if this node has loaded data, has been given a primary, or has dropped the history of its start.
         self.empty_start: EmptyStart | None = None
+        # The last replica that this primary has told to keep its data, and the monotonic time of that.
+        self.waiting_replica: tuple[Offer, int] | None = None
         # The primary whose stream has made this replica's data, as `host:port`. The files name it too. It is empty on a
         # primary, and from an operator's REPLICAOF, which gives the data up, until the next synchronization.
         self.source: str = ""

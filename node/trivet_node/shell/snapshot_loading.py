@@ -61,8 +61,9 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles) ->
     # A replica cannot continue an open slot migration: it needs a full synchronization.
     if server.slot_imports and server.replication.primary_link:
         point = None
-    files = LoadedFiles(has_files, aof.was_edited, aof.was_repaired, 0 if point is None else point.offset)
-    if not _resume(server, point, files, aof.continues_empty_start) or not _finish_start(server, aof):
+    offset = 0 if point is None else point.offset
+    files = LoadedFiles(has_files, aof.was_edited, aof.was_repaired, offset, aof.continues_empty_start)
+    if not _resume(server, point, files) or not _finish_start(server, aof):
         # Clients may be served once more before the process ends.
         set_check(server, CHECK_LOADING, True)
         return False
@@ -97,7 +98,7 @@ def _guard_backup(host: Host, server: Server, path: Path, *, is_loaded: bool) ->
             ReplacedFiles(host, server).keep_backup(path)
 
 
-def _resume(server: Server, point: HistoryPoint | None, files: LoadedFiles, continues_empty_start: bool) -> bool:
+def _resume(server: Server, point: HistoryPoint | None, files: LoadedFiles) -> bool:
     """Take up replication with the loaded data. Return False if that fails."""
     if point is not None and (not point.has_more or recovery.may_keep_torn_point(server)):
         roles.resume_history(server, point)
@@ -114,7 +115,7 @@ def _resume(server: Server, point: HistoryPoint | None, files: LoadedFiles, cont
     if point is not None and not point.is_final and not has_record:
         recovery.begin(server, point if point.has_more else None)
     elif point is None:
-        recovery.note_empty_start(server, continues_empty_start)
+        recovery.note_empty_start(server, files.continues_empty_start)
     return True
 
 

@@ -42,7 +42,7 @@ from trivet_sentinel.machine.state import (
     SimulatedFailure,
 )
 from trivet_wire.host.steps import declare_step
-from trivet_wire.promotion import Copy, describe_copy
+from trivet_wire.promotion import STEPPED_DOWN, Copy, describe_copy
 
 PROMOTION_RESEND_MS: Final = 1000
 PROMOTION_TIMEOUT_MS: Final = 5000
@@ -282,7 +282,7 @@ def _wait_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> Non
     """Repeat the promotion if the replica's role does not change. nodes.py calls handle_promotion() when it does."""
     if _promotion_failed(sentinel, group, failover) or failover.is_succession:
         return
-    if failover.handover is not None:
+    if failover.handover is not None and failover.handover.error != STEPPED_DOWN:
         _wait_handover(sentinel, group, failover, failover.handover, failover.replica)
         return
     if sentinel.now_ms - (failover.promotion_sent_ms or 0) >= PROMOTION_RESEND_MS:

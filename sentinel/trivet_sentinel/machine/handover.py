@@ -1,9 +1,10 @@
-"""The failover of a primary that works: after SENTINEL FAILOVER, or because the primary is about to shut down.
+"""The failover of a primary that works: after SENTINEL FAILOVER, or because the primary asks for it.
 
 The nodes change roles themselves: the primary pauses writes until the replica has them all. So no acknowledged write is
 lost, even if this sentinel fails meanwhile. The request is FAILOVER to the primary, or CLUSTER FAILOVER to the replica.
 If the replica does not catch up in time, the primary stays. A primary that stays busy with a long command cannot take
-part, like one that does not answer.
+part, like one that does not answer. A restarted primary that still copies newer data from a replica has no writes to
+wait for. It only steps down, and the leader promotes the replica.
 """
 
 from typing import Final
@@ -12,6 +13,7 @@ from trivet_sentinel.machine import links, orders
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.state import Failover, Group, Handover, Node, Sentinel
 from trivet_wire.host.steps import declare_step
+from trivet_wire.promotion import STEPPED_DOWN
 from trivet_wire.reply_parsing import info_fields
 
 _RETRY_MS: Final = 200
@@ -26,7 +28,7 @@ _ASKED: Final = declare_step("sentinel failover: the leader has asked the nodes 
 
 
 def receive_request(sentinel: Sentinel, run_id: str) -> None:
-    """Handle the message of a primary that shuts down. In a cluster, a replica has taken over already."""
+    """Handle the request of a primary to be replaced. In a cluster, a replica has taken over already."""
     for group in sentinel.groups.values():
         if group.primary.run_id != run_id:
             continue
@@ -82,9 +84,11 @@ def ask_if_due(sentinel: Sentinel, group: Group, failover: Failover, handover: H
 
     def answered(reply: Reply) -> None:
         if isinstance(reply, Exception):
-            if str(reply) != handover.error:
+            if str(reply) not in (handover.error, STEPPED_DOWN):
                 sentinel.log(f"The handover of '{group.name}' to {replica.address} is refused: {reply}")
             handover.error = str(reply)
+            if handover.error == STEPPED_DOWN:
+                failover.promotion_sent_ms = None
             handover.ask_at_ms = sentinel.now_ms + _RETRY_MS
 
     if group.cluster:

@@ -243,6 +243,7 @@ def _update_history(node: Node, fields: dict[str, str]) -> None:
     node.history_ids = tuple(one for one in ids if one.strip("0"))
     node.offset = _number(fields.get("master_repl_offset"))
     node.promotion_offset = _number(fields.get("second_repl_offset")) - 1
+    node.recovered_id = fields.get("recovery_replid", "")
     arrived = fields.get("master_sync_arrived_offset")
     node.arrived_offset = None if arrived is None else _number(arrived)
 
@@ -273,7 +274,9 @@ def _update_files(node: Node, fields: dict[str, str]) -> None:
 
 def _note_position(sentinel: Sentinel, group: Group, node: Node, fields: dict[str, str]) -> None:
     group.has_seen_primary |= node is group.primary and node.role == "master" and not node.is_loading
-    if _knows_latest_history(sentinel, group, node, fields):
+    if node is group.primary and node.recovered_id:
+        group.history_id = node.recovered_id
+    elif _knows_latest_history(sentinel, group, node, fields):
         group.history_id = node.history_ids[0]
         if node is group.primary:
             sightings.note_primary(sentinel, group, fields)

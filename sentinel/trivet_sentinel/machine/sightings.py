@@ -79,8 +79,10 @@ def has_left_early(sentinel: Sentinel, group: Group, node: Node) -> bool:
 
 def _lag_limit_ms(group: Group) -> int:
     """Return the time up to which a replica must have the primary's writes."""
-    served_ms = group.primary.link.last_ready_ms
-    return min(served_ms, group.primary.missing_since_ms() or served_ms) - _LAG_FACTOR * group.settings.down_after_ms
+    primary, served_ms = group.primary, group.primary.link.last_ready_ms
+    # A restarted primary that copies newer data answers PING, but has let its clients wait since its start.
+    ended_ms = primary.restarted_ms if primary.recovered_id else primary.missing_since_ms()
+    return min(served_ms, ended_ms or served_ms) - _LAG_FACTOR * group.settings.down_after_ms
 
 
 def note_primary(sentinel: Sentinel, group: Group, fields: dict[str, str]) -> None:

@@ -174,6 +174,8 @@ class Node(Instance):
     # None until its first INFO.
     keeps_files: bool | None = None
     has_started_empty: bool = False
+    # While it copies newer data from a replica after a restart: the replication ID of these data.
+    recovered_id: str = ""
     # The IDs in its own INFO, if it is a node of a cluster and tells them.
     own_shard_id: str = ""
     own_node_id: str = ""

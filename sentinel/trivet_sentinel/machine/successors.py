@@ -92,7 +92,9 @@ def _has_led(group: Group, node: Node) -> bool:
 def _has_all_data(group: Group, node: Node) -> bool:
     """A restarted primary has a new replication ID. The second one is that of its files, if they have one."""
     new_id, *loaded_ids = group.primary.history_ids
-    if new_id in node.history_ids:
+    if group.primary.recovered_id:
+        loaded_ids = [group.primary.recovered_id]
+    elif new_id in node.history_ids:
         # The node was promoted after the restart.
         return False
     if not loaded_ids:

@@ -22,7 +22,7 @@ from trivet_deploy.model.sample import FleetSample, NodeSample, Sample, Sentinel
 from trivet_wire import sentinel_endpoints
 from trivet_wire.addresses import Address
 from trivet_wire.pushes import HELLO_CHANNEL
-from trivet_wire.reply_parsing import info_fields
+from trivet_wire.reply_parsing import entry_fields, info_fields
 
 # Each sentinel publishes a hello message every two seconds. A busy one is late, or skips one.
 _HELLO_TIMEOUT_S: Final = 5.0
@@ -168,7 +168,9 @@ async def _add_chained_replicas(pool: ConnectionPool, nodes: set[Address]) -> No
 
 
 def _replicas(primary: NodeSample) -> list[Address]:
-    return [_address(entry) for entry in primary.numbered("slave").values()]
+    """Return the connected replicas, and one that keeps its own data instead. That one's INFO names the remedy."""
+    waiting = [entry_fields(primary.info["waiting_replica"])] if "waiting_replica" in primary.info else []
+    return [_address(entry) for entry in (*primary.numbered("slave").values(), *waiting)]
 
 
 async def is_watched(node: ServerConnection) -> bool:

@@ -89,7 +89,7 @@ def hello(server: Server, client: Client, arguments: list[bytes]) -> None:
     if client.flags & UNAUTHENTICATED:
         raise CommandError(errors.HELLO_WITHOUT_AUTH)
     mode = "cluster" if server.config.cluster_enabled else "standalone"
-    role = "master" if server.role.is_primary else "replica"
+    role = "master" if server.role.reported_link() is None else "replica"
     accept_hello(client, wanted, server.config.advertised_version, mode, role, modules=module_versions())
 
 

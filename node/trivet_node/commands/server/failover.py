@@ -7,6 +7,7 @@ from trivet_node.command import ADMIN, NOSCRIPT, STALE, Command, CommandError
 from trivet_node.commands.arguments import integer, option
 from trivet_node.replication.failover import Failover, is_at
 from trivet_node.replication.replicas import ONLINE
+from trivet_node.server.failover import recovery
 from trivet_node.server.failover.failover import abort, is_under_way, members_among_targets, start
 from trivet_node.server.replication.replica import require_loaded
 from trivet_node.server.state import Server
@@ -30,6 +31,8 @@ def failover(server: Server, client: Client, arguments: list[bytes]) -> None:
         abort(server, "Failover manually aborted")
     else:
         wanted = _parse_options(arguments, server.stopwatch.clock.monotonic_ms())
+        if server.role.is_recovering():
+            recovery.step_down(server, client, wanted.name())
         _check(server, wanted)
         start(server, wanted)
     client.reply.ok()

@@ -71,7 +71,7 @@ def replicaof(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def _become_primary(server: Server, client: Client) -> None:
-    # A primary that takes newer data only looks like a replica. It becomes the primary again by itself.
+    # For sentinels, a node that takes newer data is a primary already. Only an operator cuts its copy short.
     goes_on_recovering = client.is_sentinel() and server.role.is_recovering()
     if client.is_sentinel() and server.role.is_replica and not goes_on_recovering:
         promotion.check_order(server, client)
@@ -81,6 +81,7 @@ def _become_primary(server: Server, client: Client) -> None:
     if not synchronous.promote(server) and server.role.is_replica and not goes_on_recovering:
         server.log.notice(f"MASTER MODE enabled (user request from '{_describe(client)}')")
         roles.become_primary(server, Cause.REPLICAOF)
+        recovery.end(server)
         failover.give_way(server)
         synchronous.advance(server)
     client.reply.ok()
@@ -120,6 +121,9 @@ def psync(server: Server, client: Client, arguments: list[bytes]) -> None:
     next_offset = parse_integer(arguments[2])
     if purpose == FAILOVER and not _is_successor_already(server, client, arguments[1], next_offset):
         _replace_primary(server, client, arguments[1], next_offset)
+    if server.role.is_recovering() and next_offset is not None and client.flags & REPLICA == 0:
+        recovery.note_offer(server, server.replication.replicas.get_or_create(client), arguments[1], next_offset)
+        raise CommandError(TAKES_NEWER_DATA)
     if _may_synchronize(server, client, purpose == RECOVERY and _has_newer_data(server, arguments[1], next_offset)):
         if next_offset is None:
             raise CommandError(errors.NOT_AN_INTEGER)
@@ -342,7 +346,7 @@ def _request_acknowledgement(server: Server, client: Client) -> None:
 def role(server: Server, client: Client, arguments: list[bytes]) -> None:
     """ROLE."""
     reply = client.reply
-    primary_link = server.replication.primary_link
+    primary_link = server.role.reported_link()
     if primary_link is not None:
         reply.array(5)
         reply.bulk(b"slave")

@@ -82,8 +82,9 @@ def wait(server: Server) -> Wait | None:
     link = server.role.link
     if link is not None and link.keeps_only_copy:
         reason = (
-            "the primary has started without the data that only this replica has. To keep these data instead of its "
-            "new ones: let it log in here (masterauth) and restart it with an empty directory"
+            "the primary has started without the data that only this replica has. To keep these data instead of the "
+            "primary's: let it log in here (masterauth) and restart it with an empty directory. If you have put its "
+            "files back on purpose, accept the loss"
         )
         return Wait(link.name(), reason, f"REPLICAOF {link.host} {link.port}")
     return None if server.cluster is None else server.cluster.state.standing.wait

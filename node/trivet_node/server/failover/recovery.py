@@ -4,10 +4,13 @@ A primary that was killed can load older data than it has sent to its replicas: 
 whose end was not on disk. In Redis, the replicas then delete their newer data to follow it. Here:
 
     begin()              the old data is loaded: clients wait a moment, until the replicas have connected again
-    take_newer_data()    a replica asks to continue at a later point of the history. This node becomes its replica
-    tick()               this node has the newer data: it is the primary again, and the replica continues from there
-    end()                REPLICAOF gives this node another role
+    take_newer_data()    a replica asks to continue at a later point of the history, so this node copies its data
+    tick()               this node has the newer data and serves them. If the copy takes long, it asks for a failover
+    step_down()          the sentinels' leader has a replica that can take over
     refused()            the replica does not send its data: it is a redis-server, or its data have another origin
+
+The copy uses the link of a replica, but this node still reports the role of a primary, like one that loads its files.
+Otherwise sentinels would promote a replica, and this node would be a second primary at the end of its copy.
 
 A primary that has lost all its files looks new, so it serves at once. Only others know better:
 
@@ -17,13 +20,12 @@ A primary that has lost all its files looks new, so it serves at once. Only othe
     save_only_copy()     this node takes them as above. If it has served other data for long, the replica keeps them
 
 The data of an earlier primary are better than none. This node takes them too, until a replica brings its own.
-
-The ID and the offset in the files on disk tell which history the old data belongs to. No other node decides anything,
-so this works with and without sentinels. In a cluster, the replica takes over instead (cluster/confirmation.py).
+In a cluster, the replica takes over instead (cluster/confirmation.py).
 """
 
 from typing import Final
 
+from trivet_node.clients.client import Client
 from trivet_node.clients.pause import BY_RECOVERY, DATA, NO_END_MS
 from trivet_node.command import CommandError
 from trivet_node.persistence.aux_fields import HistoryPoint
@@ -34,7 +36,9 @@ from trivet_node.replication.replicas import Replica
 from trivet_node.replication.role import Cause
 from trivet_node.server.connections import pause
 from trivet_node.server.failover import promotion, roles
+from trivet_node.server.replication.sentinels import report_handover
 from trivet_node.server.state import Server
+from trivet_wire.promotion import STEPPED_DOWN
 from trivet_wire.units import MS_PER_S
 
 # How long a replica may refuse connections.
@@ -72,12 +76,11 @@ def note_empty_start(server: Server, is_continued: bool) -> None:
     """Call this if the files name no point of a history. `is_continued`: they come from an earlier empty start."""
     if server.role.is_replica or server.config.replica_recovery_wait == 0:
         return
-    now_ms = server.stopwatch.clock.monotonic_ms()
     if server.keyspace.size() == 0:
-        server.replication.empty_start = EmptyStart(now_ms)
+        server.replication.empty_start = EmptyStart(server.stopwatch.clock.monotonic_ms() + _EMPTY_START_MS)
     elif is_continued and server.cluster is None:
         # The earlier process may have served these keys for long, so this one does not give them up.
-        server.replication.empty_start = EmptyStart(now_ms - _EMPTY_START_MS)
+        server.replication.empty_start = EmptyStart(None)
 
 
 def expect_replicas(server: Server) -> None:
@@ -131,10 +134,16 @@ def save_only_copy(server: Server, replica: Replica, replication_id: bytes, next
             _take(server, server.replication.recovery, offer)
             raise CommandError(TAKES_NEWER_DATA)
         if replica.own_ids and promotion.keeps_files(server) and not start.has_own_data():
-            raise CommandError(KEEP_DATA)
+            _refuse(server, offer)
     # This node may have restarted since it has first given that answer.
     if replica.keeps_data and not any(history.can_continue(name, 0) for name in replica.own_ids):
-        raise CommandError(KEEP_DATA)
+        _refuse(server, offer)
+
+
+def _refuse(server: Server, offer: Offer) -> None:
+    """Let a replica keep its data. INFO names it, because tools find only connected replicas otherwise."""
+    server.replication.waiting_replica = (offer, server.monotonic_ms)
+    raise CommandError(KEEP_DATA)
 
 
 def _may_give_up_data(server: Server, start: EmptyStart, offer: Offer) -> bool:
@@ -153,7 +162,7 @@ def _is_empty(server: Server) -> bool:
 
 
 def _is_young(server: Server, start: EmptyStart) -> bool:
-    return server.stopwatch.clock.monotonic_ms() - start.started_ms < _EMPTY_START_MS
+    return start.young_until_ms is not None and server.stopwatch.clock.monotonic_ms() < start.young_until_ms
 
 
 def keep_only_copy(server: Server) -> None:
@@ -197,11 +206,17 @@ def take_newer_data(server: Server, replica: Replica, replication_id: bytes, nex
     recovery.offers.pop(offer.name(), None)
     if not _is_newer(server, offer):
         return False
-    if is_torn:
-        recovery.offers[offer.name()] = offer
-        return False
-    _take(server, recovery, offer)
-    return True
+    recovery.offers[offer.name()] = offer
+    if not is_torn:
+        _take(server, recovery, offer)
+    return not is_torn
+
+
+def note_offer(server: Server, replica: Replica, replication_id: bytes, next_offset: int) -> None:
+    """Remember what a replica has that sends PSYNC during the copy. It may be the one that the sentinels choose."""
+    offer = Offer(replica.host(), replica.listening_port, replication_id.lower(), next_offset)
+    if offer.port != 0:
+        server.replication.recovery.offers[offer.name()] = offer
 
 
 def _is_newer(server: Server, offer: Offer) -> bool:
@@ -216,20 +231,16 @@ def _is_newer(server: Server, offer: Offer) -> bool:
 def _take_best_offer(server: Server, recovery: Recovery) -> bool:
     """Start to take the newest of the data that has waited. Return False if there is none."""
     offers = [offer for offer in recovery.offers.values() if _is_newer(server, offer)]
-    if not offers:
-        return False
-    best = max(offers, key=lambda offer: offer.next_offset)
-    del recovery.offers[best.name()]
-    _take(server, recovery, best)
-    return True
+    if offers:
+        _take(server, recovery, max(offers, key=lambda offer: offer.next_offset))
+    return len(offers) != 0
 
 
 def _take(server: Server, recovery: Recovery, offer: Offer) -> None:
     history = server.replication.history
     name = offer.name()
-    recovery.state = TAKES_DATA
-    recovery.host, recovery.port = offer.host, offer.port
-    recovery.offset = offer.next_offset - 1
+    recovery.state, recovery.source, recovery.offset = TAKES_DATA, name, offer.next_offset - 1
+    recovery.offers[name] = offer
     _count_time(server, recovery)
     recovery.unreached_ms = 0
     server.log.warning(
@@ -239,23 +250,40 @@ def _take(server: Server, recovery: Recovery, offer: Offer) -> None:
     if not recovery.torn_id:
         # Nothing was written since the start, so the data is still at this point of the old history.
         history.undo_branch(offer.replication_id)
-    roles.become_replica(server, recovery.host, recovery.port, Cause.RECOVERY)
+    roles.become_replica(server, offer.host, offer.port, Cause.RECOVERY)
 
 
 def tick(server: Server) -> None:
-    """Become the primary again when this node has the newer data. Serve clients when the wait is over."""
+    """End the copy when this node has the newer data. Serve clients when the wait is over."""
     recovery = server.replication.recovery
     if recovery.state == INACTIVE:
         return
     _count_time(server, recovery)
     link = server.replication.primary_link
-    if link is not None and server.role.is_recovering():
-        if not _is_over(server, recovery, link):
-            return
-        _wait_again(server, recovery)
     has_waited = recovery.waited_ms >= server.config.replica_recovery_wait
-    if server.role.is_replica or (has_waited and not _take_best_offer(server, recovery)):
+    if link is not None and recovery.state == TAKES_DATA and not _is_over(server, recovery, link):
+        if has_waited and server.role.is_recovering():
+            report_handover(server)
+    elif server.role.is_recovering():
+        _wait_again(server, recovery)
+    elif server.role.is_replica or (has_waited and not _take_best_offer(server, recovery)):
         end(server)
+
+
+def step_down(server: Server, client: Client, target: str) -> None:
+    """Answer FAILOVER during a copy. Always raises CommandError, because this node cannot promote the target itself.
+
+    It has served nothing, so a sentinel may promote any replica with the newest data. Clients go on waiting until the
+    sentinel disconnects them, because they would read old data.
+    """
+    offers = server.replication.recovery.offers
+    newest_offset = max(offer.next_offset for offer in offers.values())
+    if not client.is_sentinel() or target not in offers or offers[target].next_offset < newest_offset:
+        raise CommandError(b"ERR This master copies newer data. Only sentinels can promote a replica that has them.")
+    server.log.warning(f"The sentinels replace this primary by replica {target}, so that no client waits for the copy")
+    server.replication.has_newer_replica = True
+    roles.keep_primary(server, Cause.REPLICAOF)
+    raise CommandError(STEPPED_DOWN.encode())
 
 
 def refused(server: Server) -> None:
@@ -269,6 +297,7 @@ def refused(server: Server) -> None:
 def _wait_again(server: Server, recovery: Recovery) -> None:
     """End an attempt to copy. The other replicas were refused meanwhile, and may have more."""
     recovery.state, recovery.waited_ms = WAITS_FOR_REPLICAS, 0
+    del recovery.offers[recovery.source]
     roles.become_primary(server, Cause.RECOVERY)
 
 
@@ -284,7 +313,7 @@ def _count_time(server: Server, recovery: Recovery) -> None:
 def _is_over(server: Server, recovery: Recovery, link: PrimaryLinkState) -> bool:
     """Return whether this node has the newer data, or gives up."""
     if link.state == CONNECTED and server.replication.applied_offset() >= recovery.offset:
-        server.log.warning(f"Taken the newer data of replica {recovery.name()}, up to offset {recovery.offset}")
+        server.log.warning(f"Taken the newer data of replica {recovery.source}, up to offset {recovery.offset}")
         recovery.torn_id = b""
         return True
     if link.state >= TRANSFER:
@@ -296,8 +325,8 @@ def _is_over(server: Server, recovery: Recovery, link: PrimaryLinkState) -> bool
 
 
 def _log_failure(server: Server, recovery: Recovery, reason: str) -> None:
-    server.log.warning(f"Continuing without the data of replica {recovery.name()}: {reason}")
-    recovery.refused.add(recovery.name())
+    server.log.warning(f"Continuing without the data of replica {recovery.source}: {reason}")
+    recovery.refused.add(recovery.source)
 
 
 def end(server: Server) -> None:

@@ -1,4 +1,4 @@
-"""INFO replication. Sentinels read it: master_link_error, last_switch and _promotion_fields() are not in Redis."""
+"""INFO replication. Redis lacks master_link_error, last_switch, _recovery_fields() and _promotion_fields()."""
 
 from typing import Final
 
@@ -8,21 +8,25 @@ from trivet_node.replication.role import Cause
 from trivet_node.server.checks import count_good_replicas
 from trivet_node.server.failover import promotion
 from trivet_node.server.replication import witnesses
+from trivet_node.server.replication.divergence import info_text
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous.info import in_sync_fields
 from trivet_wire.units import MS_PER_S
 
 _NEVER: Final = -1
+# A replica that keeps its data asks again at least once in this time.
+_WAITING_VALID_MS: Final = 5000
 
 
 def replication_info(server: Server) -> list[tuple[str, str]]:
     replication = server.replication
     history = replication.history
     backlog = replication.backlog
-    primary_link = replication.primary_link
-    fields = [("role", "master" if server.role.is_primary else "slave")]
+    primary_link = server.role.reported_link()
+    fields = [("role", "master" if primary_link is None else "slave")]
     if primary_link is not None:
         fields += _primary_link_fields(server, primary_link)
+    fields += _recovery_fields(server)
     if server.role.cause is Cause.FAILOVER:
         fields.append(("last_switch", "failover"))
     elif server.role.cause is Cause.REPLICAOF and server.role.is_primary:
@@ -48,10 +52,26 @@ def replication_info(server: Server) -> list[tuple[str, str]]:
     return fields
 
 
+def _recovery_fields(server: Server) -> list[tuple[str, str]]:
+    replication = server.replication
+    if server.role.is_recovering():
+        source = replication.recovery.offers[replication.recovery.source]
+        replication_id = source.replication_id.decode("latin-1")
+        return [("recovery_source", info_text(source.name())), ("recovery_replid", info_text(replication_id))]
+    if replication.waiting_replica is None or server.role.is_replica:
+        return []
+    offer, asked_ms = replication.waiting_replica
+    is_served = any(replica.name() == offer.name() for replica in replication.replicas.connected)
+    if is_served or server.monotonic_ms - asked_ms > _WAITING_VALID_MS:
+        return []
+    return [("waiting_replica", f"ip={offer.host},port={offer.port}")]
+
+
 def _promotion_fields(server: Server) -> list[tuple[str, str]]:
     replication = server.replication
     fields = [("keeps_files", "1" if promotion.keeps_files(server) else "0")]
-    if server.role.is_replica or (server.cluster is not None and server.cluster.state.myself.is_replica()):
+    is_replica = server.role.reported_link() is not None
+    if is_replica or (server.cluster is not None and server.cluster.state.myself.is_replica()):
         fields.append(("copy_state", promotion.copy_of(server).name.lower()))
     if server.cluster is not None:
         fields += [("shard_id", promotion.shard_of(server)), ("node_id", server.cluster.state.myself.id)]

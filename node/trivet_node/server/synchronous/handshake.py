@@ -12,6 +12,7 @@ from trivet_node.replication.handshake import (
     HandshakeError,
     ReplicaIdentity,
 )
+from trivet_node.replication.recovery import TAKES_DATA
 from trivet_node.replication.replicas import Replica
 from trivet_node.server.failover import failover, recovery
 from trivet_node.server.state import Server
@@ -36,7 +37,7 @@ def new_handshake(server: Server) -> Handshake:
         "" if server.cluster is None else server.cluster.state.myself.primary_id,
     )
     purpose = FAILOVER if failover.is_under_way(server) else b""
-    if server.role.is_recovering():
+    if server.replication.recovery.state == TAKES_DATA:
         purpose = RECOVERY
     if not purpose and server.replication.history.has_torn_end():
         purpose = TORN

@@ -26,6 +26,7 @@ class LoadedFiles:
     was_edited: bool
     was_repaired: bool
     offset: int
+    continues_empty_start: bool
 
 
 def restore(server: Server, files: LoadedFiles) -> None:

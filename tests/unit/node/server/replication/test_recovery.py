@@ -52,7 +52,7 @@ def test_newer_data_of_a_replica_are_taken(backlog_bytes: int) -> None:
     assert (back.outcome == FULL_RESYNC) is (backlog_bytes == 16384)
     assert client.read_bytes() == b""
     primary.tick(100)
-    assert primary.replication_info("role") == "master"
+    assert primary.server.role.is_primary
     primary.remove_closed_clients()
     run_for(primary, 1500)
     assert client.read_bytes() == b":20000\r\n"
@@ -108,7 +108,7 @@ def test_a_replica_that_refuses_does_not_stop_the_primary() -> None:
     with pytest.raises(HandshakeError, match="NOMASTERLINK"):
         ReplicationLink(replica, primary)
     recovery.refused(primary.server)
-    assert primary.replication_info("role") == "master"
+    assert primary.server.role.is_primary
     primary.remove_closed_clients()
     run_for(primary, 1500)
     assert ReplicationLink(replica, primary).outcome == FULL_RESYNC
@@ -120,9 +120,9 @@ def test_an_unreachable_replica_does_not_stop_the_primary() -> None:
     with pytest.raises(HandshakeError, match="NOMASTERLINK"):
         ReplicationLink(replica, primary)
     run_for(primary, 4900)
-    assert primary.replication_info("role") == "slave"
+    assert primary.replication_info("recovery_source") == "r:7000"
     primary.tick(100)
-    assert primary.replication_info("role") == "master"
+    assert primary.server.role.is_primary
     # Other replicas get their time again.
     run_for(primary, 1500)
     assert primary.send_request("GET", "old") == b"$1\r\n1\r\n"
@@ -141,9 +141,9 @@ def test_a_stall_or_a_step_of_the_clock_keeps_the_wait_for_newer_data(step_ms: i
     move(0 if is_before_the_offer else step_ms)
     primary.tick(1)
     run_for(primary, 4600)
-    assert primary.replication_info("role") == "slave"
+    assert primary.replication_info("recovery_source") == "r:7000"
     run_for(primary, 400)
-    assert primary.replication_info("role") == "master"
+    assert primary.server.role.is_primary
 
 
 def test_without_the_wait_a_primary_serves_at_once() -> None:
@@ -195,7 +195,7 @@ def test_clients_wait_while_newer_data_are_taken(serves_stale_data: bool) -> Non
     assert late.send("APPEND new y\r\n") == b""
     assert primary.contents()[0, b"new"] == replica.contents()[0, b"new"]
     primary.tick(100)
-    assert primary.replication_info("role") == "master"
+    assert primary.server.role.is_primary
     primary.remove_closed_clients()
     run_for(primary, 1500)
     assert clients[0].read() == [20_001]
