@@ -1,15 +1,14 @@
 """Judges what each node has of the primary's data, for the rule in trivet_wire/promotion.py.
 
-1. A replica that has followed the primary is current, unless someone has seen writes that it lacks (sightings.py).
-2. Files do not tell how much was written after them, so a node that has restarted is stale.
-3. What a replica has after the primary has fallen silent is final. Each node whose data contain that is as good as
-   that replica, also the same node after a restart.
-4. A replica that is known to have the last write of the primary is current, if Redis would promote it too.
+The first row of RULES that applies to a node gives its copy, and the reason for the log. A node is stale if it may lack
+the writes of any length of time. No row makes it stale if one of the WITNESSES shows the opposite.
 
-With synchronous replication, the members of the record are current, and no other node has a copy.
+What a replica has after the primary has fallen silent is final. So a node whose data contain such a final point is as
+good as that replica was, also the same node after a restart.
 """
 
-from typing import Final
+from collections.abc import Callable
+from typing import Final, NamedTuple
 
 from trivet_sentinel.machine import record, shards, sightings, successors
 from trivet_sentinel.machine.state import FinalPoint, Group, Node, Sentinel
@@ -18,12 +17,97 @@ from trivet_wire.promotion import Copy
 
 _DISK_ERROR_VALID_MS: Final = 5000
 
+Condition = Callable[[Sentinel, Group, Node], bool]
+
+
+class Rule(NamedTuple):
+    """`reason` completes a sentence that begins with the node."""
+
+    name: str
+    applies: Condition
+    copy: Copy
+    reason: str
+
+    def __str__(self) -> str:
+        return f"{self.reason} (rule {self.name})"
+
+
+def _is_member(sentinel: Sentinel, group: Group, node: Node) -> bool:
+    current = record.active(sentinel, group)
+    return current is not None and node.member in current.members
+
+
+def lacks_first_copy(node: Node) -> bool:
+    if node.role != "slave":
+        return False
+    if node.own_copy is not None:
+        return node.own_copy is Copy.NONE
+    # Redis begins with offset 1.
+    return not node.has_had_stream and node.offset <= 1
+
+
+def _has_other_origin(sentinel: Sentinel, group: Group, node: Node) -> bool:
+    if node.own_copy is Copy.CURRENT and sentinel.follows(node, group.primary):
+        return False
+    known = {group.history_id, *group.primary.history_ids} - {""}
+    if known and node.history_ids and not shards.has_stranger_as_primary(sentinel, group):
+        return known.isdisjoint(node.history_ids)
+    # The name of a failed primary may have no address any more, so only a link that is up counts against the node.
+    has_other_primary = node.primary_link_up and not any(sentinel.follows(node, each) for each in group.nodes())
+    return node.own_copy is Copy.BEHIND or has_other_primary
+
+
+def _has_earlier_history(_: Sentinel, group: Group, node: Node) -> bool:
+    """If the primary has failed before it reported its replication ID, those of the replicas stand for it."""
+    followers = [each for each in group.replicas.values() if each.role == "slave" and each.history_ids]
+    latest = {group.history_id} if group.history_id else {each.history_ids[0] for each in followers}
+    return bool(latest) and latest.isdisjoint(node.history_ids)
+
+
+def _is_heir(_: Sentinel, group: Group, node: Node) -> bool:
+    is_continued = not set(group.primary.history_ids[:1]).isdisjoint(node.history_ids)
+    return node.role == "master" and node.has_role_by_failover and not node.was_demoted and is_continued
+
+
+def _has_last_write(sentinel: Sentinel, group: Group, node: Node) -> bool:
+    """A primary that has only lost its disk has its data, and a replica with a link to it has them too."""
+    if has_only_lost_its_disk(sentinel, group.primary):
+        return node.role == "slave" and node.primary_link_up
+    return sightings.has_last_write(sentinel, group, node)
+
+
+# In the short conditions, `s` is the sentinel, `g` the group and `n` the node.
+RULES: Final = (
+    Rule("member", _is_member, Copy.CURRENT, "is in the in-sync set"),
+    Rule("no-member", lambda s, g, _: record.active(s, g) is not None, Copy.NONE, "is not in the in-sync set"),
+    Rule("successor", lambda s, g, n: n is successors.find(s, g), Copy.CURRENT, "has taken over already"),
+    Rule("first-copy", lambda _s, _g, n: lacks_first_copy(n), Copy.NONE, "has no complete copy of the data"),
+    Rule("other-shard", shards.belongs_elsewhere, Copy.NONE, "belongs to another shard"),
+    Rule("no-link", lambda s, g, _: has_only_lost_its_disk(s, g.primary), Copy.STALE, "has no link to the primary"),
+    Rule("own-primary", lambda _s, _g, n: n.role == "master", Copy.STALE, "has started as a primary, or was replaced"),
+    Rule(
+        "restarted",
+        lambda _s, _g, n: not n.has_had_stream or n.own_copy is Copy.STALE,
+        Copy.STALE,
+        "has not synchronized since its start or demotion, and its files do not tell how much was written after them",
+    ),
+    Rule("missed", lambda _, g, n: sightings.lacks_writes(g, n, n.lineage), Copy.STALE, "lacks writes of the primary"),
+    Rule("left-early", sightings.has_left_early, Copy.STALE, "has lost its link long before the primary failed"),
+    Rule("other-origin", _has_other_origin, Copy.STALE, "has its data from a primary outside this group"),
+    Rule("earlier-primary", _has_earlier_history, Copy.BEHIND, "has not followed the latest primary yet"),
+    Rule("follower", lambda *_: True, Copy.CURRENT, "has followed the primary"),
+)
+WITNESSES: Final[tuple[Condition, ...]] = (
+    # It has been the primary itself, or a sentinel or an operator has promoted it.
+    lambda _, g, n: n is g.primary or n.was_promoted,
+    # FAILOVER has given it the primary's role and data, although no INFO has shown the change.
+    _is_heir,
+    _has_last_write,
+)
+
 
 def judge(sentinel: Sentinel, group: Group, node: Node) -> Copy:
-    present = record.active(sentinel, group)
-    if present is not None:
-        return Copy.CURRENT if node.member in present.members else Copy.NONE
-    copy = _judge_alone(sentinel, group, node)
+    copy = deciding_rule(sentinel, group, node).copy
     if copy in (Copy.CURRENT, Copy.NONE) or has_only_lost_its_disk(sentinel, group.primary):
         return copy
     for other in group.replicas.values():
@@ -38,6 +122,13 @@ def judge(sentinel: Sentinel, group: Group, node: Node) -> Copy:
     return max(copy, Copy.BEHIND) if node.was_demoted else copy
 
 
+def deciding_rule(sentinel: Sentinel, group: Group, node: Node) -> Rule:
+    """Return the rule for `node` alone, without the final points of the replicas."""
+    has_witness = any(witness(sentinel, group, node) for witness in WITNESSES)
+    rules = (rule for rule in RULES if not (has_witness and rule.copy is Copy.STALE))
+    return next(rule for rule in rules if rule.applies(sentinel, group, node))
+
+
 def note_final_point(sentinel: Sentinel, group: Group, node: Node) -> None:
     """Remember how far a replica has come, if the primary is silent. Call this after its INFO."""
     since_ms = _silent_since_ms(group)
@@ -46,7 +137,8 @@ def note_final_point(sentinel: Sentinel, group: Group, node: Node) -> None:
     if since_ms is not None and node.has_had_stream:
         has_reconnected = node.primary_link_up and node.seen_without_link_ms >= since_ms
         is_after_return = has_reconnected and sentinel.follows(node, group.primary)
-        node.final_point = FinalPoint(since_ms, node.lineage, _judge_alone(sentinel, group, node), is_after_return)
+        copy = deciding_rule(sentinel, group, node).copy
+        node.final_point = FinalPoint(since_ms, node.lineage, copy, is_after_return)
 
 
 def _silent_since_ms(group: Group) -> int | None:
@@ -61,58 +153,6 @@ def has_older_data(group: Group, node: Node) -> bool:
         for other in group.replicas.values()
         if other.role == "slave" and set(node.history_ids[:1]).isdisjoint(other.history_ids)
     )
-
-
-def _judge_alone(sentinel: Sentinel, group: Group, node: Node) -> Copy:
-    if node is successors.find(sentinel, group):
-        return Copy.CURRENT
-    if lacks_first_copy(node) or shards.belongs_elsewhere(sentinel, group, node):
-        return Copy.NONE
-    if _is_stale(sentinel, group, node):
-        return Copy.STALE
-    latest = _latest_history_ids(group)
-    return Copy.BEHIND if latest and latest.isdisjoint(node.history_ids) else Copy.CURRENT
-
-
-def lacks_first_copy(node: Node) -> bool:
-    if node.role != "slave":
-        return False
-    if node.own_copy is not None:
-        return node.own_copy is Copy.NONE
-    # Redis begins with offset 1.
-    return not node.has_had_stream and node.offset <= 1
-
-
-def _is_stale(sentinel: Sentinel, group: Group, node: Node) -> bool:
-    """Return whether `node` may lack the writes of any length of time."""
-    if node is group.primary or node.was_promoted or (node.role == "master" and _is_heir(group, node)):
-        return False
-    if has_only_lost_its_disk(sentinel, group.primary):
-        return node.role == "master" or not node.primary_link_up
-    if sightings.has_last_write(sentinel, group, node):
-        return False
-    if node.role == "master" or not node.has_had_stream or node.own_copy is Copy.STALE:
-        return True
-    is_behind = sightings.lacks_writes(group, node, node.lineage) or sightings.has_left_early(sentinel, group, node)
-    return is_behind or not _is_related(sentinel, group, node)
-
-
-def _is_heir(group: Group, node: Node) -> bool:
-    """Return whether FAILOVER has given `node` the primary's role and data, although no INFO has shown the change."""
-    is_continued = not set(group.primary.history_ids[:1]).isdisjoint(node.history_ids)
-    return node.has_role_by_failover and not node.was_demoted and is_continued
-
-
-def _is_related(sentinel: Sentinel, group: Group, node: Node) -> bool:
-    """Return whether a replica's stream has come from this group. It may have had a primary in another one."""
-    if node.own_copy is Copy.CURRENT and sentinel.follows(node, group.primary):
-        return True
-    known = {group.history_id, *group.primary.history_ids} - {""}
-    if known and node.history_ids and not shards.has_stranger_as_primary(sentinel, group):
-        return not known.isdisjoint(node.history_ids)
-    # The name of a failed primary may have no address any more, so only a link that is up counts against the node.
-    has_other_primary = node.primary_link_up and not any(sentinel.follows(node, each) for each in group.nodes())
-    return node.own_copy is not Copy.BEHIND and not has_other_primary
 
 
 def primary_has_files(group: Group) -> bool:
@@ -130,10 +170,3 @@ def has_only_lost_its_disk(sentinel: Sentinel, primary: Node) -> bool:
     # The connection may be closed: it is renewed again and again while no valid answer comes.
     is_current = sentinel.now_ms - link.last_pong_ms <= _DISK_ERROR_VALID_MS
     return is_current and primary.role == "master" and link.last_disk_error_ms == link.last_pong_ms
-
-
-def _latest_history_ids(group: Group) -> set[str]:
-    """Return the replication ID of the primary. If it failed before it reported one, return the IDs of the replicas."""
-    if group.history_id:
-        return {group.history_id}
-    return {node.history_ids[0] for node in group.replicas.values() if node.role == "slave" and node.history_ids}

@@ -30,7 +30,7 @@ from trivet_sentinel.machine import (
     successors,
 )
 from trivet_sentinel.machine.events import Reply
-from trivet_sentinel.machine.selection import explain_wait, select_replica, synchronizes_soon
+from trivet_sentinel.machine.selection import explain_wait, log_refusals, select_replica, synchronizes_soon
 from trivet_sentinel.machine.state import (
     Failover,
     FailoverState,
@@ -42,7 +42,7 @@ from trivet_sentinel.machine.state import (
     SimulatedFailure,
 )
 from trivet_wire.host.steps import declare_step
-from trivet_wire.promotion import STEPPED_DOWN, Copy, describe_copy
+from trivet_wire.promotion import STEPPED_DOWN, Copy
 
 PROMOTION_RESEND_MS: Final = 1000
 PROMOTION_TIMEOUT_MS: Final = 5000
@@ -109,6 +109,7 @@ def _announce_wait(sentinel: Sentinel, group: Group) -> None:
     wait = explain_wait(sentinel, group)
     if wait != group.wait:
         group.wait = wait
+        log_refusals(sentinel, group)
         sentinel.log(str(wait))
 
 
@@ -244,9 +245,10 @@ def _select_replica(sentinel: Sentinel, group: Group, failover: Failover) -> Non
         # The time for the promotion begins after the wait.
         failover.started_ms = sentinel.now_ms
     sentinel.announce_instance("+selected-slave", group, replica)
+    log_refusals(sentinel, group)
     if copy is not Copy.CURRENT and not record.may_have_joined(sentinel, group, replica):
         assert record.active(sentinel, group) is None, "with synchronous replication only a member is promoted"
-        sentinel.log(f"{replica.address} is outdated: it {describe_copy(copy)}")
+        sentinel.log(f"{replica.address} is outdated, but it is the best copy that answers")
     _enter(sentinel, group, FailoverState.SEND_PROMOTION, replica)
     sentinel.reach(_REPLICA_SELECTED)
 

@@ -13,14 +13,35 @@ primary was adding is asked. It finds out itself whether that was decided.
 from typing import Final
 
 from trivet_sentinel.machine import copies, detection, orders, record, shards, successors
+from trivet_sentinel.machine.copies import Rule
 from trivet_sentinel.machine.state import Group, Node, Sentinel
-from trivet_wire.promotion import Copy, Wait, describe_copy, promotion_delay_ms
+from trivet_wire.promotion import Copy, Wait, promotion_delay_ms
 
 # A replica with an older INFO is not promoted: the limits while the primary is down, and while it is up.
 INFO_VALID_MS: Final = 5000
 INFO_VALID_PRIMARY_UP_MS: Final = 30_000
 # A new replica gets its first data within this time: the primary waits for further replicas before it starts.
 _SYNC_START_MS: Final = 10_000
+
+
+def _is_silent(sentinel: Sentinel, group: Group, node: Node) -> bool:
+    is_late = sentinel.now_ms - node.link.last_valid_pong_ms > INFO_VALID_MS
+    return detection.is_silent(sentinel, group, node) or not node.link.is_open or is_late
+
+
+def _has_old_info(sentinel: Sentinel, group: Group, node: Node) -> bool:
+    valid_ms = INFO_VALID_PRIMARY_UP_MS if group.primary.down_since_ms is None else INFO_VALID_MS
+    return node.info_received_ms is None or sentinel.now_ms - node.info_received_ms > valid_ms
+
+
+# Not even SENTINEL FAILOVER promotes a node to which one of these applies, whatever data it has.
+OBSTACLES: Final = (
+    Rule("primary", lambda _, g, n: n is g.primary and (n.role != "slave" or bool(g.cluster)), Copy.NONE, "leads"),
+    Rule("silent", _is_silent, Copy.NONE, "does not answer"),
+    Rule("priority", lambda _s, _g, n: not successors.is_permitted(n), Copy.NONE, "has replica-priority 0"),
+    Rule("other-shard", shards.belongs_elsewhere, Copy.NONE, "belongs to another shard"),
+    Rule("no-info", _has_old_info, Copy.NONE, "has not answered INFO lately"),
+)
 
 
 def select_replica(sentinel: Sentinel, group: Group, *, is_forced: bool = False) -> Node | None:
@@ -114,7 +135,7 @@ def explain_wait(sentinel: Sentinel, group: Group) -> Wait:
         return Wait(
             address, f"the primary of '{group.name}' cannot write its files, and no replica has its data", command
         )
-    lack = describe_copy(copies.judge(sentinel, group, best))
+    lack = copies.deciding_rule(sentinel, group, best)
     reason = f"the primary of '{group.name}' has failed, and its best replica {best.address} {lack}"
     if best.own_copy is Copy.NONE and best.keeps_files and not orders.can_describe(best):
         # The replica cannot tell this sentinel from one that does not know what it lacks.
@@ -154,14 +175,14 @@ def _follows_older_replica(group: Group, node: Node) -> bool:
 
 
 def _is_suitable(sentinel: Sentinel, group: Group, node: Node) -> bool:
-    now = sentinel.now_ms
-    if node is group.primary and (node.role != "slave" or group.cluster):
-        return False
-    if detection.is_silent(sentinel, group, node) or not node.link.is_open:
-        return False
-    if not successors.is_permitted(node) or shards.belongs_elsewhere(sentinel, group, node):
-        return False
-    info_valid_ms = INFO_VALID_PRIMARY_UP_MS if group.primary.down_since_ms is None else INFO_VALID_MS
-    if node.info_received_ms is None or now - node.info_received_ms > info_valid_ms:
-        return False
-    return now - node.link.last_valid_pong_ms <= INFO_VALID_MS
+    return not any(rule.applies(sentinel, group, node) for rule in OBSTACLES)
+
+
+def log_refusals(sentinel: Sentinel, group: Group) -> None:
+    """Name the rule for each replica that cannot be promoted at once."""
+    for node in group.replicas.values():
+        rule = next((rule for rule in OBSTACLES if rule.applies(sentinel, group, node)), None)
+        if rule is None and copies.judge(sentinel, group, node) is not Copy.CURRENT:
+            rule = copies.deciding_rule(sentinel, group, node)
+        if rule is not None:
+            sentinel.log(f"Replica {node.address} of '{group.name}' {rule}")
