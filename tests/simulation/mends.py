@@ -1,9 +1,13 @@
 """The mends of earlier faults, and how to take each out. Ordinary seeds must then fail."""
 
+import itertools
 from collections.abc import Callable
 
 import attrs
+import pytest
 
+from trivet_deploy.internal.selftest.seeds.plan import plan_of
+from trivet_deploy.internal.selftest.seeds.run import run_plan
 from trivet_node.clients.client import Client
 from trivet_node.cluster import introductions, slot_export
 from trivet_node.cluster.claims import abandoned_slots, dead_claims
@@ -43,6 +47,8 @@ def tick_without_more_time(server, state, tick=imports.tick):
 
 
 UNCHECKED_ORDERS = (promotion, "check_order", returning(None))
+# Any change shifts all seeds. If one run in twenty fails, a search of this length misses once in a million changes.
+TRIES = 270
 WATCHED = ("async", "sentinels", "files")
 
 
@@ -71,7 +77,18 @@ class Mend:
         facts |= {f"lasting {fault.kind}" for fault in plan.faults if fault.is_permanent}
         facts |= {"sentinels" if plan.shape.sentinels else "no sentinels", f"{plan.shape.replicas} replicas"}
         facts |= {f"{plan.shape.shards} shards", "files" if plan.shape.has_files else "no files"}
+        facts |= {"sessions" if plan.has_sessions else "no sessions"}
         return facts.issuperset(self.needs)
+
+    def first_failure(self):
+        """Return the outcome of the first seed that fails without the mend."""
+        plans = filter(self.concerns, map(plan_of, itertools.count()))
+        with pytest.MonkeyPatch.context() as patch:
+            self.take_out(patch)
+            for outcome in map(run_plan, itertools.islice(plans, TRIES)):
+                if outcome.failure.startswith(self.damage):
+                    return outcome
+        pytest.fail(f"{TRIES} seeds pass without the mend")
 
 
 MENDS = {
@@ -124,7 +141,7 @@ MENDS = {
         "belongs_elsewhere",
         returning(False),
         ("needless loss", "not healed"),
-        (*WATCHED, "shards", "other shard", "slow copies"),
+        (*WATCHED, "shards", "other shard", "slow snapshots"),
         ((copies, "judge", returning(Copy.CURRENT)), UNCHECKED_ORDERS),
     ),
     "a replica in its first copy": Mend(

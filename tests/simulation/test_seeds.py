@@ -1,6 +1,7 @@
 """Ordinary seeds, and the command that runs them. `trivet simulate` runs more."""
 
 import functools
+import itertools
 import os
 import re
 import signal
@@ -17,23 +18,15 @@ from tests.support.processes import wait_until
 from trivet_deploy.cli.simulate import simulate
 from trivet_deploy.internal.selftest.excuses import Reason
 from trivet_deploy.internal.selftest.load.receipts import NOT_RUN, RECOVERED
+from trivet_deploy.internal.selftest.seeds import much_data
 from trivet_deploy.internal.selftest.seeds.actions import slot_move
-from trivet_deploy.internal.selftest.seeds.plan import (
-    RECEIPTS,
-    THEMES,
-    Fault,
-    Plan,
-    plan_of,
-    plan_with_short_timeouts,
-    plan_without_sessions,
-)
+from trivet_deploy.internal.selftest.seeds.plan import RECEIPTS, THEMES, Fault, Plan, plan_of
 from trivet_deploy.internal.selftest.seeds.run import run_plan
 from trivet_deploy.internal.selftest.system import GROUP, HEALED_LIMIT_MS, Deployment, System
 from trivet_deploy.model.settings import SHIPPED
 from trivet_wire.build import BUILD
 from trivet_wire.host.steps import declared_steps
 
-SEEDS = range(30)
 KINDS = [
     "one primary, sentinels, sync",
     "one primary, sentinels, async",
@@ -44,15 +37,21 @@ KINDS = [
 ]
 
 
-@functools.cache
 def kind_of(seed):
     shape = plan_of(seed).shape
     topology = "cluster" if shape.shards else "one primary"
     return f"{topology}, {'sentinels' if shape.sentinels else 'no sentinels'}, {shape.mode}"
 
 
+@functools.cache
 def seeds_of(kind):
-    return [seed for seed in SEEDS if kind_of(seed) == kind]
+    """Return the first three seeds of a kind, but none with slow steps, which can make a run long."""
+    seeds = (seed for seed in itertools.count() if kind_of(seed) == kind)
+    return list(itertools.islice((seed for seed in seeds if not has_slow_steps(plan_of(seed))), 3))
+
+
+def has_slow_steps(plan):
+    return any(fault.effect.__module__ == much_data.__name__ for fault in plan.faults)
 
 
 @functools.cache
@@ -81,56 +80,6 @@ def test_more_systems_keep_their_promises(seed):
     check(run_plan(plan_of(seed)))
 
 
-EARLIER_FAILURES = {
-    "a primary keeps a slot through two failovers of its shard": 41000900,
-    "a replica stops between its saved claim and its new role": 41002099,
-    "a partition is planned for a server and one other machine": 41002356,
-    "a replica misses a whole atomic import and is elected": 41002147,
-    "a replaced primary has a greater offset than its successor": 41002373,
-    "an empty primary has one replica without data and one that is away": 41002461,
-    "a primary with older data hands over before it has served": 41002651,
-    "a replaced primary gets FAILOVER": 41002832,
-    "the successor hands over while the replaced primary is cut off": 41002839,
-    "sentinels promote a replica that is cut off and has missed a slot move": 41002000,
-    "the former primary of such a replica returns and moves a slot": 42000607,
-    "both sides of a dispute take the same new epoch": 42002246,
-    "a replica still has its connection to a primary that has restarted empty": 42002421,
-}
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("case", EARLIER_FAILURES)
-def test_a_rare_case(case):
-    check(run_plan(plan_without_sessions(EARLIER_FAILURES[case])))
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(
-    "seed",
-    [
-        pytest.param(97500098, id="a restarted primary serves just before the check"),
-        pytest.param(97500101, id="a report of a failure arrives long after a partition"),
-    ],
-)
-def test_the_checks_wait_for_the_end_of_a_fault(seed):
-    check(run_plan(plan_of(seed)))
-
-
-@pytest.mark.long
-def test_a_disk_fails_between_a_write_without_a_reply_and_the_ping_after_it():
-    check(run_plan(plan_with_short_timeouts(52000823)))
-
-
-@pytest.mark.long
-def test_a_replaced_primary_does_not_win_with_the_epoch_of_its_last_import():
-    check(run_plan(plan_with_short_timeouts(537072673)))
-
-
-@pytest.mark.long
-def test_a_replica_that_has_reached_the_returned_primary_vouches_for_no_stale_one():
-    check(run_plan(plan_with_short_timeouts(537072787)))
-
-
 @pytest.mark.release
 @pytest.mark.parametrize("flaw", [None, "waits for longer", "holds requests"])
 def test_a_move_may_wait_for_a_lost_target_only_until_its_timeout_and_without_holding_requests(flaw):
@@ -154,11 +103,11 @@ def test_a_move_may_wait_for_a_lost_target_only_until_its_timeout_and_without_ho
 
 
 def test_the_quick_seeds_have_each_topology_in_each_mode():
-    assert set(map(kind_of, SEEDS)) == set(KINDS)
+    assert set(map(kind_of, range(1000))) == set(KINDS)
 
 
 def test_seeds_draw_each_shipped_configuration():
-    assert {plan_of(seed).shape.shipped for seed in range(150)} == {None, *SHIPPED}
+    assert {plan_of(seed).shape.shipped for seed in range(2000)} == {None, *SHIPPED}
 
 
 @pytest.mark.long

@@ -237,7 +237,7 @@ class System:
             server.resume()
             server.start()
         for node in self.nodes:
-            node.script_ms, node.job_s = 0, JOB_S
+            node.script_ms, node.load_ms, node.job_s = 0, 0, JOB_S
             node.slow_down(0)
 
     def wait_until_whole(self, *, without: frozenset[Machine] = frozenset()) -> None:

@@ -1,4 +1,8 @@
-"""A simulated job. It does all its work at one moment, some time after the end of its input."""
+"""A simulated job. It does all its work at one moment, some time after the end of its input.
+
+A long job that writes to its pipe does the work early instead, and lets the output trickle until its end. Otherwise a
+second replica could always share the snapshot of the first, and would never have to wait for it.
+"""
 
 import io
 from collections.abc import Callable
@@ -9,6 +13,8 @@ from trivet_wire.host.jobs import JobFailed
 
 # A simulated machine has Linux, also on Windows.
 _SIGKILL: Final = 9
+# The time between two parts of the output of a long job.
+_TRICKLE_S: Final = 0.5
 
 
 class SimulatedJob:
@@ -27,6 +33,9 @@ class SimulatedJob:
         self._output = output or self._pipe
         self._failure: JobFailed | None = None
         self._ended = Event(tasks)
+        self._has_output = Event(tasks)
+        # How many parts of the output come before the end.
+        self._parts = 0 if output else int(time_s / _TRICKLE_S)
 
     @property
     def has_ended(self) -> bool:
@@ -40,7 +49,7 @@ class SimulatedJob:
         self._input.write(data)
 
     def close_input(self) -> None:
-        self._tasks.call_later(self._time_s, self._run)
+        self._tasks.call_later(self._time_s - self._parts * _TRICKLE_S, self._run)
 
     def _run(self) -> None:
         if self._ended.is_set() or self._tasks.is_killed:
@@ -51,9 +60,21 @@ class SimulatedJob:
         except (OSError, EOFError) as error:
             self._failure = self._failure or JobFailed(getattr(error, "strerror", None) or "exit status 1")
         self._pipe.seek(0)
-        self._ended.set()
+        self._has_output.set()
+        if self._parts:
+            self._tasks.call_later(self._parts * _TRICKLE_S, self._ended.set)
+        else:
+            self._ended.set()
 
     async def receive(self) -> bytes:
+        await self._has_output.wait()
+        if self._parts and not self._ended.is_set():
+            if self._pipe.tell():
+                await self._tasks.sleep(_TRICKLE_S)
+            part = self._pipe.read((len(self._pipe.getbuffer()) - self._pipe.tell()) // (self._parts + 1) or 1)
+            self._parts -= 1
+            if part:
+                return part
         await self._ended.wait()
         return self._pipe.read(io.DEFAULT_BUFFER_SIZE)
 
@@ -72,6 +93,7 @@ class SimulatedJob:
     def kill(self) -> None:
         if not self._ended.is_set():
             self._failure = JobFailed(f"terminated by signal {_SIGKILL}", _SIGKILL)
+            self._has_output.set()
             self._ended.set()
 
     def memory_bytes(self) -> int:

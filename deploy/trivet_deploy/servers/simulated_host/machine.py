@@ -54,6 +54,11 @@ class World:
     def now_ms(self) -> float:
         return self.scheduler.now_us / US_PER_MS
 
+    def slow_until_ms(self) -> float:
+        """Return when the last slow job, load, fsync or transfer ends that has begun."""
+        ends_us = [machine.host.slow_until_us for machine in self.machines if machine.host is not None]
+        return max([0, *ends_us, *self.network.arrivals_us.values()]) / US_PER_MS
+
     def random_for(self, purpose: str) -> Random:
         """Return a source of its own, so that one part's choices do not change when another part draws more."""
         return Random(f"{self.seed} {purpose}")
@@ -119,6 +124,8 @@ class Machine:
         self.job_piece_ms = 0.0
         # The least and the most time that a job takes after the end of its input.
         self.job_s = JOB_S
+        # A load of files or of a primary's snapshot takes this time, in which the process answers requests.
+        self.load_ms = 0.0
         # The host of the running process; None if there is none.
         self.host: SimulatedHost | None = None
         # Of the last process that has ended by itself.
@@ -145,7 +152,7 @@ class Machine:
 
     @property
     def is_running(self) -> bool:
-        return self.host is not None and not self.host.is_paused
+        return self.host is not None and not (self.host.is_paused or self.host.is_stalled)
 
     def log(self) -> list[str]:
         """Return the lines that all processes of this machine have logged."""
@@ -235,6 +242,9 @@ class Machine:
 
     def working_ms(self) -> float:
         return 0
+
+    def load_started_ms(self) -> int | None:
+        return None
 
     def exited(self, status: int) -> None:
         self.world.note(f"exits with status {status}", self.name)

@@ -16,6 +16,8 @@ from trivet_wire.units import US_PER_MS
 
 # TCP repeats lost data after a time that doubles with each try.
 _REPEAT_MAX_US: Final = 2_000_000
+# On a slow network, bulk data arrive in parts of this size. Anything shorter is as quick as ever.
+_BULK_BYTES: Final = 8192
 
 Route = tuple[str, str, int]
 
@@ -28,7 +30,10 @@ class Signal(Enum):
 
 
 class Network:
-    """A piece takes `least_latency_us` and up to `latency_us` more. It is divided with the chance `split_chance`."""
+    """A piece takes `least_latency_us` and up to `latency_us` more. It is divided with the chance `split_chance`.
+
+    Each byte of bulk data takes `byte_us`, and holds up what follows on its connection.
+    """
 
     def __init__(self, scheduler: Scheduler, random: Random) -> None:
         self.scheduler = scheduler
@@ -36,6 +41,9 @@ class Network:
         self.least_latency_us = 100
         self.latency_us = 500
         self.split_chance = 0.0
+        self.byte_us = 0.0
+        # When each address has received the bulk data that are under way.
+        self.arrivals_us: dict[str, int] = {}
         # The addresses of the machines that have power.
         self._powered: set[str] = set()
         self._cuts: Counter[tuple[str, str]] = Counter()
@@ -58,7 +66,9 @@ class Network:
         return any((client, server, port) in routes for routes in self._blocks)
 
     def is_impaired(self, address: str) -> bool:
-        """Return whether a cut, a block or a delay concerns an address."""
+        """Return whether a cut, a block or a delay concerns an address, or bulk data are on their slow way to it."""
+        if self.arrivals_us.get(address, 0) > self.scheduler.now_us:
+            return True
         is_blocked = any(address in route for routes in self._blocks for route in routes)
         return is_blocked or address in self.delays_us or any(address in pair for pair in self._cuts)
 
@@ -102,6 +112,7 @@ class Network:
     def heal(self) -> None:
         """End all cuts, blocks and delays."""
         self._cuts, self._blocks, self.delays_us = Counter(), [], {}
+        self.byte_us = 0
         self._repeat()
 
     def stall(self, pipe: "Pipe") -> None:
@@ -132,21 +143,34 @@ class Pipe:
         # Each piece with the earliest time of its arrival.
         self._pieces: deque[tuple[int, bytes | Signal]] = deque()
         self._is_moving = False
+        self._bulk_until_us = 0
 
     def send(self, piece: bytes | Signal) -> None:
         network = self._network
         if isinstance(piece, bytes):
             self.size_bytes += len(piece)
             self.total_bytes += len(piece)
+            if network.byte_us and len(piece) >= _BULK_BYTES:
+                self._add_slowly(piece)
+                return
             if network.split_chance and len(piece) > 1 and network.random.random() < network.split_chance:
                 middle = network.random.randrange(1, len(piece))
                 self._add(piece[:middle])
                 piece = piece[middle:]
         self._add(piece)
 
-    def _add(self, piece: bytes | Signal) -> None:
+    def _add_slowly(self, data: bytes) -> None:
         network = self._network
-        delay_us = network.least_latency_us + int(network.random.random() * network.latency_us)
+        now_us = network.scheduler.now_us
+        for start in range(0, len(data), _BULK_BYTES):
+            part = data[start : start + _BULK_BYTES]
+            self._bulk_until_us = max(self._bulk_until_us, now_us) + int(len(part) * network.byte_us)
+            self._add(part, self._bulk_until_us - now_us)
+        network.arrivals_us[self.target] = max(network.arrivals_us.get(self.target, 0), self._bulk_until_us)
+
+    def _add(self, piece: bytes | Signal, delay_us: int = 0) -> None:
+        network = self._network
+        delay_us += network.least_latency_us + int(network.random.random() * network.latency_us)
         if network.delays_us:
             delay_us += network.delays_us.get(self.source, 0) + network.delays_us.get(self.target, 0)
         self._pieces.append((network.scheduler.now_us + delay_us, piece))
@@ -179,4 +203,4 @@ class Pipe:
 
     def clear(self) -> None:
         self._pieces.clear()
-        self.size_bytes = 0
+        self.size_bytes = self._bulk_until_us = 0

@@ -30,6 +30,10 @@ _SHORTEST_WAIT_US: Final = 20
 # A process that reads the exact clock so often without a wait has worked for a millisecond.
 _READINGS_PER_MS: Final = 200
 _MEANWHILE_S: Final = 0.05
+# A job, a load or an fsync that takes longer is a slow step.
+_SLOW_MS: Final = 250
+# A node loads an append-only file for less than this time before it lets its other tasks run.
+_PART_OF_LOAD_S: Final = 0.06
 
 
 class Owner(Protocol):
@@ -41,6 +45,7 @@ class Owner(Protocol):
     boot_id: str
     job_piece_ms: float
     job_s: tuple[float, float]
+    load_ms: float
 
     def logged(self, level: str, message: str) -> None: ...
 
@@ -64,6 +69,9 @@ class Owner(Protocol):
     def working_ms(self) -> float:
         """Return how much time passes before the process has read the time of day."""
 
+    def load_started_ms(self) -> int | None:
+        """Return when the process has begun the load of data that is under way; None if there is none."""
+
     def exited(self, status: int) -> None: ...
 
 
@@ -71,6 +79,10 @@ class SimulatedHost(Host):
     def __init__(self, owner: Owner, pid: int, random: Random) -> None:
         super().__init__(SimulatedDisk(owner.storage, pid, self._spend_on_disk), pid)
         self.is_paused = False
+        # Whether a slow fsync blocks the whole process. To the others, that looks like a pause.
+        self.is_stalled = False
+        # When the last slow step ends that has begun, and when the disk has done the fsyncs that wait for it.
+        self.slow_until_us = self.syncs_until_us = 0
         self._owner = owner
         self._random = random
         self._clock = owner.clock
@@ -82,6 +94,8 @@ class SimulatedHost(Host):
         self._blocked: greenlet | None = None
         self._readings = 0
         self._works_beside = False
+        # The start of the last load that has taken its time.
+        self._slowed_load_ms: int | None = None
 
     # What the machine does with the process.
 
@@ -161,7 +175,21 @@ class SimulatedHost(Host):
         if not self.is_alive:
             raise Killed
         if duration_ms and not self._works_beside:
-            self.block(duration_ms / MS_PER_S)
+            self.is_stalled = duration_ms > _SLOW_MS
+            self.block(self._wait_for_sync_s(duration_ms))
+            self.is_stalled = False
+
+    def _wait_for_sync_s(self, sync_ms: float) -> float:
+        """Return the time until an fsync has ended that begins now. The disk does one at a time."""
+        now_us = self._scheduler.now_us
+        self.syncs_until_us = max(self.syncs_until_us, now_us) + int(sync_ms * US_PER_MS)
+        return self._begin_step((self.syncs_until_us - now_us) / US_PER_S)
+
+    def _begin_step(self, time_s: float) -> float:
+        """Note a step that takes this time, and return the time."""
+        if time_s * MS_PER_S > _SLOW_MS:
+            self.slow_until_us = max(self.slow_until_us, self._scheduler.now_us + int(time_s * US_PER_S))
+        return time_s
 
     @contextlib.contextmanager
     def _beside(self) -> Iterator[None]:
@@ -205,7 +233,7 @@ class SimulatedHost(Host):
                 program(self.disk, arguments, data, result)
 
         time_s = self._random.uniform(*self._owner.job_s) + self._owner.storage.sync_ms / MS_PER_S
-        job = SimulatedJob(self._tasks, self.pid, work, output, time_s)
+        job = SimulatedJob(self._tasks, self.pid, work, output, self._begin_step(time_s))
         job.piece_s = self._owner.job_piece_ms / MS_PER_S
         return job
 
@@ -223,6 +251,9 @@ class SimulatedHost(Host):
         self._readings += 1
         if self._readings % _READINGS_PER_MS == 0 and self._is_executing:
             self.block(1 / MS_PER_S)
+        if self._owner.load_ms and self._has_new_load():
+            # Otherwise a short file would be loaded in one part, and the task would never call sleep().
+            self.block(_PART_OF_LOAD_S)
         return self._clock.monotonic_us() / US_PER_S
 
     def block(self, seconds: float) -> None:
@@ -232,7 +263,14 @@ class SimulatedHost(Host):
     # Tasks.
 
     async def sleep(self, seconds: float) -> None:
+        if self._owner.load_ms and self._has_new_load():
+            # No other task has run since the start of the load, so this is the one that loads.
+            self._slowed_load_ms = self._owner.load_started_ms()
+            seconds += self._begin_step(self._owner.load_ms / MS_PER_S)
         await self._tasks.sleep(seconds)
+
+    def _has_new_load(self) -> bool:
+        return self._is_executing and self._owner.load_started_ms() not in (None, self._slowed_load_ms)
 
     def event(self) -> Event:
         return Event(self._tasks)
@@ -244,7 +282,8 @@ class SimulatedHost(Host):
         return Nursery(self._tasks)
 
     async def wait_for_disk(self, work: Callable[[], T]) -> T:
-        await self._tasks.sleep((self._owner.storage.sync_ms + self._random.random()) / MS_PER_S, is_shielded=True)
+        time_s = self._wait_for_sync_s(self._owner.storage.sync_ms) + self._random.random() / MS_PER_S
+        await self._tasks.sleep(time_s, is_shielded=True)
         with self._beside():
             return work()
 

@@ -175,6 +175,12 @@ class SimulatedNode(SimulatedServer):
             time_ms += max(0, self._paid_changes - paid) * self._change_ms
         return time_ms
 
+    def load_started_ms(self) -> int | None:
+        is_loading = (
+            self._node is not None and self._node.process.host is self.host and self.server.snapshots.is_loading
+        )
+        return self.server.snapshots.load_started_ms if is_loading else None
+
 
 async def _shut_down(node: Node) -> None:
     node.shut_down(frozenset(node.config.shutdown_on_sigterm))

@@ -110,6 +110,10 @@ class Conditions:
             # A cache heals by itself, with any replica that its shard has had.
             return node.has_run and node.server.role.is_replica and node in self._copies
         led_ms = max(self._led_ms.get(each, _NEVER) for each in self._system.shard_of(node))
+        # As in Redis, the cluster's vote also counts the time since the failure, in which faults prevented an election.
+        has_expired = self._world.now_ms - led_ms > _VALID_MS * self._system.shape.time_scale
+        if has_expired and not self._system.sentinels:
+            return False
         return self.has_kept_up(node) and self._followers[node][1] > led_ms - _VALID_MS
 
     def note_lost_files(self, node: SimulatedNode) -> None:
@@ -198,6 +202,8 @@ class Conditions:
     def _has_fault(self, server: SimulatedServer) -> bool:
         disk = server.storage
         if not server.is_running or disk.write_error or disk.sync_error or disk.sync_ms > _SAMPLE_MS:
+            return True
+        if server.host is not None and server.host.syncs_until_us > self._world.scheduler.now_us:
             return True
         if isinstance(server, SimulatedNode) and (server.script_ms or not server.is_ready):
             return True

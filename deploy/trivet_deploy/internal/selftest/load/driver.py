@@ -54,6 +54,11 @@ _WATCHER: Final = "long watch"
 _READER: Final = "sentinel reader"
 
 
+def key_in(slot: int, name: str) -> str:
+    """Return a key in one of the slots of a load."""
+    return f"{{{_TAGS[slot]}}}{name}"
+
+
 async def watch_missing_key(system: System, links: Links, node: SimulatedNode, key: str) -> bool:
     """Watch a key, and write it later, wherever its slot is then. Return whether EXEC has shown the change.
 
@@ -142,6 +147,7 @@ class Load:
     """Without `workloads`, the seed picks some. `counts` has the successful operations of each.
 
     With `has_sessions`, most random requests use a session while the promise holds, and have no time limit.
+    Others wait for TIMEOUT_MS, and some of them for `patience_ms` more, so that their connections outlast a slow step.
     """
 
     def __init__(self, system: System, workloads: Sequence[str] = (), *, has_sessions: bool = False) -> None:
@@ -150,6 +156,7 @@ class Load:
         self.machine = ClientMachine(self.world, "clients", "127.4.0.1", system.password)
         self.slots = list(_TAGS)[: max(1, system.shape.shards)]
         self.counts: Counter[str] = Counter()
+        self.patience_ms = 0
         self.histories = [History("0", system.mode == "sync")]
         self._random = self.world.random_for("load")
         names = list(workloads) or choose_workloads(self._random, system.shape)
@@ -216,7 +223,7 @@ class Load:
     def send(
         self, node: SimulatedNode, workload: Workload, slot: int, *, is_write: bool, in_session: bool = False
     ) -> Operation:
-        key = f"{{{_TAGS[slot]}}}{workload.name}:{self.history.name}"
+        key = key_in(slot, f"{workload.name}:{self.history.name}")
         kind, value = (workload.write_kind, str(next(self._values))) if is_write else (workload.read_kind, None)
         template = self._random.choice(workload.writes if is_write else workload.reads)
         value = None if template == DELETE else value
@@ -238,8 +245,10 @@ class Load:
         self, links: Links, node: SimulatedNode, workload: Workload, operation: Operation, template: str
     ) -> None:
         is_write = operation.kind in WRITES
+        # If all requests were patient, a few dead connections would end the load on a node.
+        limit_ms = TIMEOUT_MS + (self.patience_ms if 2 * self._waiting[node, is_write] <= _WAITING_MAX else 0)
         try:
-            with self.machine.process.fail_after(TIMEOUT_MS / MS_PER_S if links is self._links else math.inf):
+            with self.machine.process.fail_after(limit_ms / MS_PER_S if links is self._links else math.inf):
                 await self._follow_asks(links, node, workload, operation, template)
             operation.ended_s = self._now_s()
         except ErrorReply as error:
@@ -261,7 +270,7 @@ class Load:
         while True:
             await self.machine.sleep(2 * PERIOD_MS)
             if self._timer is not None and (nodes := self.primaries(slot)):
-                key = f"{{{_TAGS[slot]}}}missing:{next(self._values)}"
+                key = key_in(slot, f"missing:{next(self._values)}")
                 if await watch_missing_key(self.system, self._links, self._random.choice(nodes), key):
                     self.counts[_WATCHER] += 1
 

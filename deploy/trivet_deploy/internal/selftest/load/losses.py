@@ -20,7 +20,8 @@ Each lost write to the plain log needs an excuse (excuses.py). Only these events
     restart of a primary, in a move by keys
 
 Nothing else excuses what a promoted node lacks because it was down, is empty or has the data of another shard, and
-nothing excuses what a handover loses. A paused replica is down once the sentinels must have noticed that.
+nothing excuses what a handover loses, or the writes of a replaced node that takes its role back by itself. A paused
+replica is down once the sentinels must have noticed that.
 conditions.py says what a fault is, and when a node is settled. seeds/idle_shard.py checks the converse.
 
 An excuse is granted at its event, and not when check() finds the loss. By then all nodes have the same data, and
@@ -279,7 +280,12 @@ class Losses:
         now_ms = self._world.now_ms
         if step == _CAUGHT_UP:
             self._caught_up_ms[node] = now_ms
-        if step != PROMOTED or node.server.role.cause is Cause.RECOVERY:
+        if step != PROMOTED:
+            return
+        if node.server.role.cause is Cause.RECOVERY:
+            if any(each is not node and self._conditions.is_leader(each) for each in self._system.shard_of(node)):
+                # It was a replica when another node was promoted, so it has made itself the second primary.
+                self._replaced[node] = _Replacement(None, now_ms, node.host)
             return
         self._note_life(node)
         self._replaced.pop(node, None)

@@ -4,6 +4,7 @@
     faults.py      what each kind of fault does
     actions.py     what operators do meanwhile
     day.py         the slower faults of an operator's ordinary day
+    much_data.py   loads, snapshots, transfers and fsyncs that outlast the timeouts
     heavy_work.py  long commands and loads, for which no node may be suspected
     idle_shard.py  a replica that was absent, but lacks no write, must take over
     strike.py      what one fault works with, and how far it may go

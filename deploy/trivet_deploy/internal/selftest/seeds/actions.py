@@ -10,7 +10,9 @@ from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedNod
 from trivet_node.server.synchronous.machine.machine import MODE_ENDED
 
 # After these, a switch of the mode could begin with a primary that lacks data.
-_DAMAGE: Final = frozenset([*LOST_FILES, "power failure", "replica power failure", "restart of everything"])
+_DAMAGE: Final = frozenset(
+    [*LOST_FILES, "power failure", "replica power failure", "restart of everything", "quick restart"]
+)
 
 
 def failover(strike: Strike) -> bool:
@@ -152,7 +154,7 @@ def new_replica(strike: Strike) -> bool:
     shard = system.shard_of(strike.node)
     primary = next((each for each in shard if each.is_primary), shard[0])
     node = system.add_node(shard)
-    node.job_s = primary.job_s
+    node.job_s, node.load_ms = primary.job_s, primary.load_ms
     node.start()
     strike.tell("joins", node)
     if system.shape.shards:

@@ -15,7 +15,7 @@ from trivet_deploy.internal.selftest.seeds.strike import Strike
 from trivet_deploy.servers.simulated_host.machine import Machine
 from trivet_deploy.servers.simulated_host.servers import BUS_PORT, SimulatedNode, SimulatedServer
 
-_COPY_S: Final = (1.0, 2.5)
+_RESTART_MS: Final = (20, 400)
 # The time that a piece needs to and from a node in another region, and back.
 _ROUND_TRIPS_MS: Final = (60, 220, 300, 300)
 
@@ -23,14 +23,6 @@ _ROUND_TRIPS_MS: Final = (60, 220, 300, 300)
 def _replica(strike: Strike) -> SimulatedNode | None:
     replicas = [each for each in strike.system.shard_of(strike.node) if each.is_ready and not each.is_primary]
     return strike.random.choice(replicas) if replicas else None
-
-
-def slow_copies(strike: Strike) -> bool:
-    """A snapshot takes seconds, as that of much data does."""
-    for node in strike.system.nodes:
-        node.job_s = _COPY_S
-    strike.system.world.note("snapshots are slow", level="fault")
-    return True
 
 
 # Servers that stay away.
@@ -44,6 +36,16 @@ def outage(strike: Strike) -> bool:
     if strike.is_permanent:
         return strike.may_last_for_ever("is killed", victim.start)
     return strike.lasts_long("is killed", victim.start, victim)
+
+
+def quick_restart(strike: Strike) -> bool:
+    """A supervisor starts a node again before anybody has replaced it. Its files can be older than its replicas."""
+    node = strike.node
+    if strike.random.random() < 0.5 and strike.system.shape.appendfsync and not strike.system.was_sync:
+        node.lose_power()
+        return strike.lasts("loses power", node.start, node, strike.random.randint(*_RESTART_MS))
+    node.kill()
+    return strike.lasts("is killed", node.start, node, strike.random.randint(*_RESTART_MS))
 
 
 def absent_replica(strike: Strike) -> bool:

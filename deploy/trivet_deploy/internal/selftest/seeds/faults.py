@@ -197,7 +197,7 @@ def lost_sentinel_file(strike: Strike) -> bool:
 def bad_disk(strike: Strike) -> bool:
     victim = strike.victim
     name, value = strike.random.choice(
-        (("write_error", errno.ENOSPC), ("write_error", errno.EIO), ("sync_error", errno.EIO), ("sync_ms", 300))
+        (("write_error", errno.ENOSPC), ("write_error", errno.EIO), ("sync_error", errno.EIO))
     )
     # A crash after a failed sync counts as a power failure.
     may_lose_writes = name == "sync_error" and victim is strike.node and strike.system.mode == "sync"

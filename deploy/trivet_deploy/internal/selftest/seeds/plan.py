@@ -7,8 +7,11 @@ Every third seed is an operator's day instead: a few chores and mishaps that fol
 faults around them. It lasts until the servers that it has stopped are back.
 
 Two in three plans with synchronous replication also get sessions, and further faults at the steps of their receipts.
-In some plans, work takes time during the faults, and some end with heavy work for the healed system.
-Half of the plans that fit a shipped configuration run with its settings, and not with the short timeouts of the others.
+In some plans, work takes time during the faults, or the nodes have much data. Some end with heavy work for the healed
+system. Half of the plans that fit a shipped configuration run with its settings, and not with the short timeouts of the
+others.
+
+Any change here, or in a protocol, changes what each seed does. So no test may depend on the run of a certain seed.
 """
 
 from collections.abc import Callable, Sequence
@@ -18,7 +21,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.internal.selftest.load.driver import choose_workloads
-from trivet_deploy.internal.selftest.seeds import actions, day, faults
+from trivet_deploy.internal.selftest.seeds import actions, day, faults, much_data
 from trivet_deploy.internal.selftest.seeds.heavy_work import WORKS
 from trivet_deploy.internal.selftest.seeds.idle_shard import ABSENCES
 from trivet_deploy.internal.selftest.seeds.strike import Strike
@@ -27,6 +30,7 @@ from trivet_deploy.model.settings import SHIPPED
 from trivet_wire.host.steps import declared_steps
 
 FAULTS_MS: Final = 5000
+_MUCH_DATA_CHANCE: Final = 0.08
 
 Effect = Callable[[Strike], bool]
 
@@ -45,6 +49,7 @@ _WEIGHTS: Final[dict[Effect, tuple[int, int]]] = {
     faults.lost_files: (3, 0),
     faults.lost_sentinel_file: (1, 0),
     faults.bad_disk: (2, 1),
+    much_data.slow_fsyncs: (1, 1),
     faults.clock_step: (2, 0),
     actions.failover: (4, 1),
     actions.sentinel_failover: (2, 0),
@@ -59,6 +64,7 @@ _WEIGHTS: Final[dict[Effect, tuple[int, int]]] = {
 }
 # These last from the beginning of a run.
 _CONDITIONS: Final = (faults.slow_scripts, faults.different_clocks)
+_SLOW_STEPS: Final = (much_data.slow_loads, much_data.slow_snapshots, much_data.slow_transfers, much_data.slow_fsyncs)
 
 _ONE_SYNC: Final = Deployment()
 _ONE_ASYNC: Final = Deployment(mode="async")
@@ -113,29 +119,41 @@ _ANY: Final = (*_CLUSTERS, _ONE_ASYNC, _ONE_ASYNC, _ONE_SYNC, _ALONE)
 _MISHAPS: Final = (
     day.replica_power_failure,
     day.outage,
+    day.quick_restart,
     day.empty_disk,
     day.restart_of_everything,
     day.taken_address,
     day.full_disk,
 )
 _CHORES: Final = (actions.new_replica, day.other_shard, actions.handover, actions.slot_move, actions.removed_replica)
+# A new replica that comes just after one of these waits for it, or competes with it.
+_COPIES: Final = (day.empty_replica, day.empty_replica, actions.rewrite, actions.slot_move)
 _HANDOVERS: Final = (actions.handover, actions.sentinel_failover, actions.sentinel_failover)
 
 
 @attrs.frozen
 class Day:
-    """Each of its `events` is a time after the previous one, and a choice of faults. `replicas` is a choice, too."""
+    """Each of its `events` is a time after the previous one, and a choice of faults. `replicas` is a choice, too.
+
+    With `has_much_data`, some of the steps that grow with the data are always slow.
+    """
 
     weight: int
     shapes: Sequence[Deployment]
     events: Sequence[tuple[tuple[int, int], Sequence[Effect]]]
     replicas: Sequence[int] = (1, 1, 2)
+    has_much_data: bool = False
 
 
 DAYS: Final = (
-    Day(2, _CLUSTERS, [(_AT_ONCE, [day.slow_copies]), (_SOON, [day.other_shard]), (_AT_ONCE, [day.outage])]),
-    Day(2, _ANY, [(_AT_ONCE, [day.slow_copies]), (_SOON, [actions.new_replica]), (_SOON, [day.outage])], (0, 0, 1)),
-    Day(1, _ANY, [(_AT_ONCE, [day.slow_copies]), (_SOON, [day.empty_replica]), (_SOON, [day.outage])]),
+    Day(2, _CLUSTERS, [(_AT_ONCE, [much_data.slow_snapshots]), (_SOON, [day.other_shard]), (_AT_ONCE, [day.outage])]),
+    Day(
+        2,
+        _ANY,
+        [(_AT_ONCE, [much_data.slow_snapshots]), (_SOON, [actions.new_replica]), (_SOON, [day.outage])],
+        (0, 0, 1),
+    ),
+    Day(1, _ANY, [(_AT_ONCE, [much_data.slow_snapshots]), (_SOON, [day.empty_replica]), (_SOON, [day.outage])]),
     Day(3, _ANY, [(_AT_ONCE, [day.absent_replica, actions.handover]), (_SOON, [day.restart_of_everything])]),
     Day(3, _ANY, [(_SOON, [day.empty_disk])]),
     Day(2, (*_CLUSTERS, _THREE_ASYNC, Deployment(shards=3)), [(_SOON, [day.blocked_bus_port])]),
@@ -155,6 +173,13 @@ DAYS: Final = (
     ),
     Day(1, (_ONE_ASYNC, _ALONE, _SHARDS_ASYNC), [(_SOON, [day.replica_power_failure])] * 2),
     Day(2, _ANY, [(_SOON, _CHORES + _MISHAPS)] * 3),
+    Day(3, (*_ANY, *[_ONE_ASYNC] * 5), [(_AT_ONCE, [day.quick_restart, day.empty_disk])], has_much_data=True),
+    Day(
+        1,
+        _ANY,
+        [(_AT_ONCE, _COPIES), (_AT_ONCE, [actions.new_replica]), (_SOON, _CHORES + _MISHAPS)],
+        has_much_data=True,
+    ),
 )
 
 
@@ -202,7 +227,14 @@ class Plan:
 
 
 def plan_of(seed: int) -> Plan:
-    plan, random = plan_with_short_timeouts(seed), Random(f"{seed} configuration")
+    random = Random(f"{seed} plan")
+    plan = _plan_protocol(seed, random) if seed % 3 else _plan_day(seed, random)
+    for add in (_add_sessions, _add_work, _add_absence, _add_configuration):
+        plan = add(plan, random)
+    return attrs.evolve(plan, faults=tuple(sorted(plan.faults, key=lambda fault: (fault.step, fault.time_ms))))
+
+
+def _add_configuration(plan: Plan, random: Random) -> Plan:
     shape = plan.shape
     kind = (shape.shards > 0, shape.sentinels, shape.mode == "sync")
     names = [
@@ -215,27 +247,17 @@ def plan_of(seed: int) -> Plan:
     return attrs.evolve(plan, shape=shape, faults=later, duration_ms=plan.duration_ms * shape.time_scale)
 
 
-def plan_with_short_timeouts(seed: int) -> Plan:
-    plan = _add_work(plan_without_work(seed), Random(f"{seed} work"))
-    return _add_absence(plan, Random(f"{seed} absence"))
-
-
-def plan_without_work(seed: int) -> Plan:
-    plan, random = plan_without_sessions(seed), Random(f"{seed} sessions")
-    if plan.shape.mode == "sync" and random.random() < 2 / 3:
-        plan = _add_sessions(plan, random)
-    return plan
-
-
-def plan_without_sessions(seed: int) -> Plan:
-    random = Random(f"{seed} plan")
-    return _plan_protocol(seed, random) if seed % 3 else _plan_day(seed, random)
-
-
 def _add_work(plan: Plan, random: Random) -> Plan:
     if random.random() < 0.15:
         plan = attrs.evolve(plan, faults=(Fault(faults.slow_work, random.getrandbits(32)), *plan.faults))
     return attrs.evolve(plan, heavy_work=random.choice(list(WORKS))) if random.random() < 0.2 else plan
+
+
+def _draw_much_data(random: Random) -> list[Fault]:
+    """The large values come first, so that they mostly reach the replicas at full speed."""
+    effects = random.sample(_SLOW_STEPS, random.choice((1, 1, 2, 3)))
+    slow = [Fault(effect, random.getrandbits(32), 200, is_cause=True, is_chore=True) for effect in effects]
+    return [Fault(much_data.large_values, random.getrandbits(32), random.choice((0, 0, 0, 300))), *slow]
 
 
 def _add_absence(plan: Plan, random: Random) -> Plan:
@@ -247,6 +269,8 @@ def _add_absence(plan: Plan, random: Random) -> Plan:
 
 
 def _add_sessions(plan: Plan, random: Random) -> Plan:
+    if plan.shape.mode != "sync" or random.random() < 1 / 3:
+        return plan
     chosen = list(plan.faults)
     for effect in random.choices(list(_WEIGHTS), [each for _, each in _WEIGHTS.values()], k=random.randint(0, 2)):
         # The load reaches these steps up to a hundred times.
@@ -255,7 +279,6 @@ def _add_sessions(plan: Plan, random: Random) -> Plan:
         chosen.append(Fault(effect, random.getrandbits(32), 0, step, occurrence, is_permanent))
     for effect in random.choices(RECEIPTS.causes, k=random.randint(0, 1)):
         chosen.append(Fault(effect, random.getrandbits(32), random.randrange(plan.duration_ms // 2), is_cause=True))
-    chosen.sort(key=lambda fault: (fault.step, fault.time_ms))
     return attrs.evolve(plan, faults=tuple(chosen), has_sessions=True)
 
 
@@ -265,7 +288,8 @@ def _plan_day(seed: int, random: Random) -> Plan:
     storage = random.choice(("everysec", "everysec", "always", *([""] * (shape.mode == "async"))))
     settings = {"save": ""} if not storage and random.random() < 0.5 else {}
     shape = attrs.evolve(shape, replicas=random.choice(theme.replicas), appendfsync=storage, settings=settings)
-    chosen, time_ms = [], 500
+    chosen = _draw_much_data(random) if theme.has_much_data or random.random() < _MUCH_DATA_CHANCE else []
+    time_ms = 500
     for pause_ms, effects in theme.events:
         time_ms += random.randint(*pause_ms)
         fault = Fault(random.choice(effects), random.getrandbits(32), time_ms, is_permanent=random.random() < 0.6)
@@ -275,7 +299,6 @@ def _plan_day(seed: int, random: Random) -> Plan:
         list(_WEIGHTS), [each for each, _ in _WEIGHTS.values()], k=random.choice((0, 0, 1, 2))
     ):
         chosen.append(Fault(effect, random.getrandbits(32), random.randrange(duration_ms)))
-    chosen.sort(key=lambda fault: fault.time_ms)
     latency_us = random.choice((500, 2000, 10_000))
     return Plan(seed, shape, choose_workloads(random, shape), tuple(chosen), latency_us, 0, duration_ms)
 
@@ -293,6 +316,7 @@ def _plan_protocol(seed: int, random: Random) -> Plan:
         return Fault(effect, random.getrandbits(32), is_permanent=not heals and random.random() < 0.7)
 
     chosen = [draw(effect) for effect in _CONDITIONS if random.random() < 0.3]
+    chosen += _draw_much_data(random) if random.random() < _MUCH_DATA_CHANCE else []
     for effect in random.choices(kinds, aimed_weights, k=random.randint(1, 3)):
         step, occurrence = random.choice(theme.steps()), random.choice((0, 0, 0, 1, 2))
         chosen.append(attrs.evolve(draw(effect), step=step, occurrence=occurrence))
@@ -304,6 +328,5 @@ def _plan_protocol(seed: int, random: Random) -> Plan:
         # Many faults hit while the system reacts to the previous one.
         time_ms += random.choice((0, DOWN_AFTER_MS, random.randint(0, 2000))) + int(random.expovariate(1 / 80))
         chosen.append(attrs.evolve(draw(effect), time_ms=time_ms % (FAULTS_MS - DOWN_AFTER_MS)))
-    chosen.sort(key=lambda fault: (fault.step, fault.time_ms))
     latency_us, split_chance = random.choice((500, 2000, 10_000, 30_000)), random.choice((0, 0, 0.05))
     return Plan(seed, shape, choose_workloads(random, shape), tuple(chosen), latency_us, split_chance)

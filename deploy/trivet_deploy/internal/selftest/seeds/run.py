@@ -29,6 +29,8 @@ from trivet_wire.units import MS_PER_S
 _WARM_UP_MS: Final = 200
 # The load goes on for this time after the faults, while late bytes arrive.
 _AFTER_FAULTS_MS: Final = 500
+# The faults go on for this time after a slow step, so that its consequences meet the load.
+_AFTER_SLOW_STEP_MS: Final = 2000
 # Longer than any delay after which an outdated replica could be promoted.
 _WAIT_MS: Final = 8000
 # A move that cannot end fails within this time.
@@ -104,8 +106,9 @@ class _Run:
         ]
         world.step_watchers.append(self._aim)
         scene.end_ms = world.now_ms + plan.duration_ms
-        while world.now_ms < scene.end_ms:
-            world.run(math.ceil(scene.end_ms - world.now_ms))
+        while (rest_ms := max(scene.end_ms, world.slow_until_ms() + _AFTER_SLOW_STEP_MS) - world.now_ms) > 0:
+            world.run(math.ceil(rest_ms))
+        scene.load.patience_ms = 0
         world.step_watchers.remove(self._aim)
         for timer in scene.timers:
             timer.cancel()

@@ -137,6 +137,8 @@ class Scene:
     handicaps: list[tuple[SimulatedNode, Imposition]] = attrs.field(factory=list)
     # When the faults end.
     end_ms: float = 0
+    # The time of one step of each kind that is slow.
+    slow_steps_ms: int = 0
 
 
 @attrs.frozen
