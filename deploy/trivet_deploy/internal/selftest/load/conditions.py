@@ -126,6 +126,9 @@ class Conditions:
             self._leaders = self._leaders.difference(self._system.shard_of(node)) | {node}
         elif step == "role: a primary has become a replica":
             self._followers.pop(node, None)
+        elif step == "full synchronization: the replica has replaced its data":
+            # The link may have ended during the load, and the snapshot can have any age.
+            self._followers[node] = node.server, _NEVER
         if step.startswith(("role:", "full synchronization:", "partial synchronization:")):
             self._look_at_link(node)
 
