@@ -37,6 +37,8 @@ class SentinelHarness:
         # Hosts that do not reply, and hosts that load their data.
         self.dead: set[str] = set()
         self.loading: set[str] = set()
+        # Other replies to PING than PONG, by host.
+        self.pongs: dict[str, Any] = {}
         # Hosts that refuse INFO, because they run a long command.
         self.busy: set[str] = set()
         # Hosts whose ACL permits no CLUSTER command.
@@ -97,6 +99,7 @@ class SentinelHarness:
         host = link.address.host
         text = "".join(f"{name}:{value}\r\n" for name, value in self.info.get(host, {}).items())
         pong = ErrorReply("LOADING Redis is loading the dataset in memory") if host in self.loading else b"PONG"
+        pong = self.pongs.get(host, pong)
         replies = {"PING": pong, "INFO": text.encode(), "SENTINEL": self.verdicts.get(host, [0, b"*", 0])}
         if host in self.busy:
             replies["INFO"] = ErrorReply("BUSY a command has been running for long")

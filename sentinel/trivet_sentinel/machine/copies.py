@@ -1,7 +1,7 @@
 """Judges what each node has of the primary's data, for the rule in trivet_wire/promotion.py.
 
 The first row of RULES that applies to a node gives its copy, and the reason for the log. A node is stale if it may lack
-the writes of any length of time. No row makes it stale if one of the WITNESSES shows the opposite.
+the writes of any length of time. No row makes a node stale that has been promoted, or has the primary's last write.
 
 What a replica has after the primary has fallen silent is final. So a node whose data contain such a final point is as
 good as that replica was, also the same node after a restart.
@@ -64,11 +64,6 @@ def _has_earlier_history(_: Sentinel, group: Group, node: Node) -> bool:
     return bool(latest) and latest.isdisjoint(node.history_ids)
 
 
-def _is_heir(_: Sentinel, group: Group, node: Node) -> bool:
-    is_continued = not set(group.primary.history_ids[:1]).isdisjoint(node.history_ids)
-    return node.role == "master" and node.has_role_by_failover and not node.was_demoted and is_continued
-
-
 def _has_last_write(sentinel: Sentinel, group: Group, node: Node) -> bool:
     """A primary that has only lost its disk has its data, and a replica with a link to it has them too."""
     if has_only_lost_its_disk(sentinel, group.primary):
@@ -97,13 +92,6 @@ RULES: Final = (
     Rule("earlier-primary", _has_earlier_history, Copy.BEHIND, "has not followed the latest primary yet"),
     Rule("follower", lambda *_: True, Copy.CURRENT, "has followed the primary"),
 )
-WITNESSES: Final[tuple[Condition, ...]] = (
-    # It has been the primary itself, or a sentinel or an operator has promoted it.
-    lambda _, g, n: n is g.primary or n.was_promoted,
-    # FAILOVER has given it the primary's role and data, although no INFO has shown the change.
-    _is_heir,
-    _has_last_write,
-)
 
 
 def judge(sentinel: Sentinel, group: Group, node: Node) -> Copy:
@@ -124,8 +112,8 @@ def judge(sentinel: Sentinel, group: Group, node: Node) -> Copy:
 
 def deciding_rule(sentinel: Sentinel, group: Group, node: Node) -> Rule:
     """Return the rule for `node` alone, without the final points of the replicas."""
-    has_witness = any(witness(sentinel, group, node) for witness in WITNESSES)
-    rules = (rule for rule in RULES if not (has_witness and rule.copy is Copy.STALE))
+    lacks_nothing = node is group.primary or node.was_promoted or _has_last_write(sentinel, group, node)
+    rules = (rule for rule in RULES if not (lacks_nothing and rule.copy is Copy.STALE))
     return next(rule for rule in rules if rule.applies(sentinel, group, node))
 
 

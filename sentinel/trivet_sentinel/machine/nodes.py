@@ -157,8 +157,8 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
     node.has_role_by_order = fields.get("last_switch") == "promotion"
     _update_role(sentinel, group, node, fields["role"], has_restarted)
     _update_history(node, fields)
-    if node.was_demoted and successors.has_taken_role_back(group, node):
-        node.was_demoted = False
+    if node is not group.primary and successors.has_got_role(group, node):
+        node.was_demoted, node.was_promoted = False, True
     _update_replication(sentinel, node, fields)
     _update_shard(sentinel, group, node, fields)
     if not shards.belongs_elsewhere(sentinel, group, node):

@@ -43,8 +43,8 @@ def is_primary_succeeded(sentinel: Sentinel, group: Group) -> bool:
     return True
 
 
-def has_taken_role_back(group: Group, node: Node) -> bool:
-    """Return whether the group's primary has handed over to `node`, which its own INFO may not say yet."""
+def has_got_role(group: Group, node: Node) -> bool:
+    """Return whether the group's primary has handed over to `node`, although no INFO may have shown the change."""
     primary = group.primary
     # INFO from before the primary's promotion has the ID of the node that it has replaced.
     is_current = primary.role == "master" or (primary.info_received_ms or 0) >= primary.role_since_ms

@@ -22,11 +22,12 @@ def last_file(node):
     return path, data
 
 
-def crash(node, cut_bytes=0):
-    """The disk has all of the append-only file but its last bytes."""
+def crash(node, is_torn=False):
+    """A torn append-only file ends with its last command, and lacks the offset that follows."""
     node.kill()
     path, data = last_file(node)
-    node.storage.put(path, data[: len(data) - cut_bytes])
+    if is_torn:
+        node.storage.put(path, data[: data.index(b"#", data.rindex(b"\r\n$"))])
 
 
 def check_all_have(system, value):
@@ -62,8 +63,7 @@ def test_a_replica_whose_last_write_is_torn_gives_its_data_back(simulate):
     primary, replica = system.nodes
     write(system, primary, "old")
     write(system, primary, "new")
-    # Only the line with the offset is incomplete.
-    crash(replica, cut_bytes=5)
+    crash(replica, is_torn=True)
     primary.lose_power(loses_all_unsynced=True)
     for node in system.nodes:
         node.start()
@@ -123,7 +123,7 @@ def test_in_a_cluster_a_replica_whose_last_write_is_torn_takes_over(simulate, re
         demand(system, node, "CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong")
         assert system.call(node, "CLIENT", "KILL", "TYPE", "master") == 1
     write(system, primary, "new")
-    crash(replica, cut_bytes=len(last_file(replica)[1].partition(b"new\r\n")[2]))
+    crash(replica, is_torn=True)
     primary.lose_power(loses_all_unsynced=True)
     for node in (primary, replica):
         node.start()
@@ -137,7 +137,7 @@ def test_a_replica_whose_last_write_is_torn_does_not_apply_it_again(simulate):
     for count in (1, 2):
         assert system.call(primary, "INCR", KEY) == count
         system.world.run(50)
-    crash(replica, cut_bytes=5)
+    crash(replica, is_torn=True)
     replica.start()
     check_all_have(system, b"2")
 
@@ -148,10 +148,10 @@ def test_the_newer_replica_wins_although_the_other_connects_first(simulate, torn
     primary, older, newer = system.nodes
     write(system, primary, "oldest")
     write(system, primary, "old")
-    crash(older, cut_bytes=0 if torn_is_newer else 5)
+    crash(older, is_torn=not torn_is_newer)
     write(system, primary, "newer")
     write(system, primary, "new")
-    crash(newer, cut_bytes=5 if torn_is_newer else 0)
+    crash(newer, is_torn=torn_is_newer)
     primary.lose_power(loses_all_unsynced=True)
     primary.start()
     older.start()
