@@ -46,13 +46,7 @@ def check_subjectively_down(sentinel: Sentinel, group: Group, instance: Instance
 def is_silent(sentinel: Sentinel, group: Group, instance: Instance) -> bool:
     """Return whether the instance has not given a valid answer to PING for down-after-milliseconds."""
     since = instance.link.waiting_since_ms
-    if since is None:
-        return False
-    deadline = since + group.settings.down_after_ms
-    if sentinel.now_ms < deadline:
-        sentinel.wake_at(deadline)
-        return False
-    return True
+    return since is not None and sentinel.is_due(since + group.settings.down_after_ms)
 
 
 def _abandoned_its_role(sentinel: Sentinel, group: Group, primary: Node) -> bool:
@@ -65,11 +59,7 @@ def _abandoned_its_role(sentinel: Sentinel, group: Group, primary: Node) -> bool
         return False
     if _has_returned_as_empty_replica(sentinel, group, primary):
         return True
-    deadline = primary.role_since_ms + group.settings.down_after_ms + ABANDONED_ROLE_MS
-    if sentinel.now_ms < deadline:
-        sentinel.wake_at(deadline)
-        return False
-    return True
+    return sentinel.is_due(primary.role_since_ms + group.settings.down_after_ms + ABANDONED_ROLE_MS)
 
 
 def _has_returned_as_empty_replica(sentinel: Sentinel, group: Group, primary: Node) -> bool:
@@ -89,13 +79,7 @@ def _reboots_too_long(sentinel: Sentinel, group: Group, primary: Node) -> bool:
     if primary.link.last_ready_ms >= primary.link.opened_ms:
         # The connection is younger than the restart, so the primary is ready.
         primary.rebooted_ms = None
-    if not period_ms or primary.rebooted_ms is None:
-        return False
-    deadline = primary.rebooted_ms + period_ms
-    if sentinel.now_ms < deadline:
-        sentinel.wake_at(deadline)
-        return False
-    return True
+    return period_ms != 0 and primary.rebooted_ms is not None and sentinel.is_due(primary.rebooted_ms + period_ms)
 
 
 def check_objectively_down(sentinel: Sentinel, group: Group) -> None:

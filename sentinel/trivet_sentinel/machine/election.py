@@ -61,9 +61,7 @@ def should_start(sentinel: Sentinel, group: Group) -> bool:
         return False
     if (group.next_attempt_ms or 0) < needed_since_ms:
         delay_next_attempt(sentinel, group, _first_delay_ms(sentinel, group))
-    attempt_ms = group.next_attempt_ms or 0
-    if sentinel.now_ms < attempt_ms:
-        sentinel.wake_at(attempt_ms)
+    if not sentinel.is_due(group.next_attempt_ms or 0):
         return False
     reachable = 1 + sum(1 for peer in group.peers.values() if peer.link.is_open)
     if reachable < max(group.majority(), group.settings.quorum):

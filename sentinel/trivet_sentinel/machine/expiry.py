@@ -45,11 +45,7 @@ def _is_replica_stale(sentinel: Sentinel, group: Group, replica: Node) -> bool:
         return False
     if group.primary.role != "master" or not group.primary.link.is_open:
         return False
-    due = max(silent_since, replica.listed_ms or 0) + group.settings.forget_replicas_after_ms
-    if sentinel.now_ms < due:
-        sentinel.wake_at(due)
-        return False
-    return True
+    return sentinel.is_due(max(silent_since, replica.listed_ms or 0) + group.settings.forget_replicas_after_ms)
 
 
 def _remove_one_peer(sentinel: Sentinel, group: Group) -> None:

@@ -120,11 +120,7 @@ def _may_return_soon(sentinel: Sentinel, group: Group, replica: Node) -> bool:
     """
     if replica.returned_ms is None or replica.returned_ms < (group.primary.down_since_ms or 0):
         return False
-    due = replica.returned_ms + min(RETURN_DELAY_MS, group.settings.down_after_ms)
-    if sentinel.now_ms >= due:
-        return False
-    sentinel.wake_at(due)
-    return True
+    return not sentinel.is_due(replica.returned_ms + min(RETURN_DELAY_MS, group.settings.down_after_ms))
 
 
 def is_stuck_in_election(sentinel: Sentinel, group: Group) -> bool:
@@ -320,8 +316,7 @@ def _promotion_failed(sentinel: Sentinel, group: Group, failover: Failover) -> b
     replica, deadline = failover.replica, failover.started_ms + _promotion_timeout_ms(group)
     if _depends_on_offset(sentinel, group) and _has_lost_data(sentinel, group, failover):
         sentinel.log(f"{replica.address} has lost data since it was selected, probably in a restart")
-    elif not detection.is_silent(sentinel, group, replica) and sentinel.now_ms < deadline:
-        sentinel.wake_at(deadline)
+    elif not detection.is_silent(sentinel, group, replica) and not sentinel.is_due(deadline):
         return False
     handover.cancel(sentinel, group, failover)
     _abort(sentinel, group, "-failover-abort-slave-timeout")

@@ -75,8 +75,7 @@ def open_if_due(sentinel: Sentinel, link: Link) -> None:
     """Connect `link` if it is not connected and the next attempt is due."""
     if link.is_open or link.is_opening:
         return
-    if sentinel.now_ms < link.retry_at_ms:
-        sentinel.wake_at(link.retry_at_ms)
+    if not sentinel.is_due(link.retry_at_ms):
         return
     link.id = sentinel.next_link_id
     sentinel.next_link_id += 1
@@ -159,10 +158,8 @@ def _replace_if_silent(sentinel: Sentinel, link: Link, down_after_ms: int) -> No
         link.waiting_since_ms + max(down_after_ms, 2 * PING_PERIOD_MIN_MS),
         link.opened_ms + sentinel.timing.min_link_reconnect_period_ms,
     )
-    if sentinel.now_ms < due:
-        sentinel.wake_at(due)
-        return
-    reconnect(sentinel, link)
+    if sentinel.is_due(due):
+        reconnect(sentinel, link)
 
 
 def _resubscribe_if_silent(sentinel: Sentinel, link: Link) -> None:

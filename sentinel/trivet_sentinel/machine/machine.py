@@ -5,7 +5,7 @@
     next_tick_ms()            the time of the next Tick
     check_invariants()        for tests and simulations, between two steps
 
-A Tick reviews all groups. A condition that depends on time asks for its next Tick by `Sentinel.wake_at` during the
+A Tick reviews all groups. A condition that depends on time asks for its next Tick by `Sentinel.is_due` during the
 review. Other events review only the groups that they concern.
 
 TILT: if a step comes more than two seconds too late, this process was suspended. Then other servers only seem to be
@@ -135,8 +135,7 @@ class SentinelMachine:
 
     def _leave_tilt_if_over(self) -> None:
         sentinel = self.sentinel
-        if sentinel.now_ms < sentinel.tilt_until_ms:
-            sentinel.wake_at(sentinel.tilt_until_ms)
+        if not sentinel.is_due(sentinel.tilt_until_ms):
             return
         sentinel.tilt_since_ms = None
         sentinel.announce("-tilt", "#tilt mode exited")

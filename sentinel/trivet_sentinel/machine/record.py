@@ -126,8 +126,7 @@ def report_if_due(sentinel: Sentinel, group: Group, node: Node) -> None:
         return
     if node.report_link_id != node.link.id:
         node.report, node.report_link_id, node.report_due_ms = None, node.link.id, 0
-    if sentinel.now_ms < node.report_due_ms:
-        sentinel.wake_at(node.report_due_ms)
+    if not sentinel.is_due(node.report_due_ms):
         return
     if node.report_due_ms and not _is_worth_a_retry(group, node):
         return
@@ -238,9 +237,7 @@ def expect_late_clients(sentinel: Sentinel, group: Group, node: Node) -> None:
     """Have close_stray_clients() repeated once, for the clients that had the address but no connection yet."""
     if node.replaced_ms is None or group.cluster or active(sentinel, group) is None:
         node.replaced_ms = None
-    elif sentinel.now_ms < node.replaced_ms + _CONNECT_MS:
-        sentinel.wake_at(node.replaced_ms + _CONNECT_MS)
-    else:
+    elif sentinel.is_due(node.replaced_ms + _CONNECT_MS):
         node.replaced_ms, node.may_have_clients, node.info_sent_ms = None, True, None
 
 

@@ -27,8 +27,7 @@ def run_due(sentinel: Sentinel) -> None:
             return
         if job.started_ms is not None:
             continue
-        if sentinel.now_ms < job.due_ms:
-            sentinel.wake_at(job.due_ms)
+        if not sentinel.is_due(job.due_ms):
             continue
         running += 1
         job.started_ms = sentinel.now_ms

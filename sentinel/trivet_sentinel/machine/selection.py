@@ -96,9 +96,7 @@ def _may_promote(sentinel: Sentinel, group: Group, node: Node, is_forced: bool) 
     if is_forced:
         return group.primary.down_since_ms is not None
     due_ms = promotion_due_ms(sentinel, group, node)
-    if due_ms is not None and sentinel.now_ms < due_ms:
-        sentinel.wake_at(due_ms)
-    return due_ms is not None and sentinel.now_ms >= due_ms
+    return due_ms is not None and sentinel.is_due(due_ms)
 
 
 def promotion_due_ms(sentinel: Sentinel, group: Group, node: Node) -> int | None:

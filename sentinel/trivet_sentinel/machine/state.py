@@ -556,6 +556,12 @@ class Sentinel:
         if moment_ms < self.next_tick_ms:
             self.next_tick_ms = min(self.next_tick_ms, max(moment_ms, self.now_ms + 1))
 
+    def is_due(self, moment_ms: int) -> bool:
+        """Return whether `moment_ms` has come. If not, ask for a Tick at that time."""
+        if self.now_ms < moment_ms:
+            self.wake_at(moment_ms)
+        return self.now_ms >= moment_ms
+
     def request_review(self, group: Group) -> None:
         """Ask for a review of `group` at the end of this step."""
         self.groups_to_review[group.name] = None

@@ -36,11 +36,7 @@ def is_primary_succeeded(sentinel: Sentinel, group: Group) -> bool:
     """Return whether the primary must count as down, because it has a successor."""
     if find(sentinel, group) is None:
         return False
-    due_ms = group.primary.role_since_ms + ANNOUNCEMENT_WAIT_MS
-    if group.primary.role == "slave" and sentinel.now_ms < due_ms:
-        sentinel.wake_at(due_ms)
-        return False
-    return True
+    return group.primary.role != "slave" or sentinel.is_due(group.primary.role_since_ms + ANNOUNCEMENT_WAIT_MS)
 
 
 def has_got_role(group: Group, node: Node) -> bool:
