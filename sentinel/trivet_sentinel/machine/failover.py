@@ -438,7 +438,7 @@ def repeat_promotion(sentinel: Sentinel, group: Group, replica: Node) -> None:
     failover = group.failover
     if failover is None or not failover.is_promoted() or group.cluster:
         return
-    if not (failover.is_succession or replica.has_role_by_failover):
+    if not (failover.is_succession or replica.last_switch == "failover"):
         send_replicaof(sentinel, group, replica, None)
     elif failover.state is FailoverState.RECONFIGURE_REPLICAS:
         _finish(sentinel, group, "+failover-end")

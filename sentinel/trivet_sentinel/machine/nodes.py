@@ -153,8 +153,7 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
             # The node has an earlier history, and may have restarted together with this sentinel.
             node.restarted_ms = sentinel.now_ms - MS_PER_S * _number(fields["uptime_in_seconds"])
         has_restarted = _update_run_id(sentinel, group, node, fields["run_id"])
-    node.has_role_by_failover = fields.get("last_switch") == "failover"
-    node.has_role_by_order = fields.get("last_switch") == "promotion"
+    node.last_switch = fields.get("last_switch", "")
     _update_role(sentinel, group, node, fields["role"], has_restarted)
     _update_history(node, fields)
     if node is not group.primary and successors.has_got_role(group, node):
@@ -225,7 +224,7 @@ def _update_role(sentinel: Sentinel, group: Group, node: Node, role: str, has_re
         if node.role:
             event = "+role-change" if role == expected else "-role-change"
             sentinel.announce_instance(event, group, node, f" new reported role is {role}")
-        node.was_promoted = node.role == "slave" and (node.has_role_by_failover or not has_restarted)
+        node.was_promoted = node.role == "slave" and (node.last_switch == "failover" or not has_restarted)
         node.has_restarted_as_primary = node.role == "slave" and not node.was_promoted
         node.role = role
         node.role_since_ms = sentinel.now_ms

@@ -65,21 +65,13 @@ def select_replica(sentinel: Sentinel, group: Group, *, is_forced: bool = False)
 
 def _loading_replica(sentinel: Sentinel, group: Group, rivals: list[Node]) -> Node | None:
     """Return a replica that loads a snapshot of the failed primary with more data than all `rivals` have."""
-    if (
-        group.primary.down_since_ms is None
-        or record.active(sentinel, group)
-        or any(each.was_promoted for each in rivals)
-    ):
+    has_promoted = any(each.was_promoted for each in rivals)
+    if group.primary.down_since_ms is None or record.active(sentinel, group) or has_promoted:
         return None
     best_offset = max((node.offset for node in rivals if node.arrived_offset is None), default=-1)
-    for node in candidates(sentinel, group):
-        if (
-            node.arrived_offset is not None
-            and node.arrived_offset > best_offset
-            and _is_suitable(sentinel, group, node)
-        ):
-            return node
-    return None
+    loading = [node for node in candidates(sentinel, group) if node.arrived_offset is not None]
+    better = [node for node in loading if (node.arrived_offset or 0) > best_offset]
+    return next((node for node in better if _is_suitable(sentinel, group, node)), None)
 
 
 def candidates(sentinel: Sentinel, group: Group) -> list[Node]:

@@ -196,10 +196,8 @@ class Node(Instance):
     replaced_ms: int | None = None
     # It has become a primary, and not by a restart, so another leader or an operator has promoted it.
     was_promoted: bool = False
-    # Its INFO says that FAILOVER has given it its role.
-    has_role_by_failover: bool = False
-    # Whether REPLICAOF NO ONE has made it a primary since its start. Redis and releases before 0.7 do not say that.
-    has_role_by_order: bool = False
+    # What has given it its role since its start: `failover`, or `promotion` by REPLICAOF. Redis does not say that.
+    last_switch: str = ""
     # When its INFO has shown a restart, if that was after the latest change of the group's primary.
     restarted_ms: int | None = None
     reattached_ms: int | None = None

@@ -45,18 +45,18 @@ def has_got_role(group: Group, node: Node) -> bool:
     # INFO from before the primary's promotion has the ID of the node that it has replaced.
     is_current = primary.role == "master" or (primary.info_received_ms or 0) >= primary.role_since_ms
     is_continued = is_current and not set(primary.history_ids[:1]).isdisjoint(node.history_ids)
-    return node.role == "master" and node.has_role_by_failover and is_continued
+    return node.role == "master" and node.last_switch == "failover" and is_continued
 
 
 def is_permitted(node: Node) -> bool:
     """Return whether `node` may become the group's primary. Priority 0 does not undo an operator's FAILOVER."""
-    return node.priority != 0 or (node.role == "master" and node.has_role_by_failover)
+    return node.priority != 0 or (node.role == "master" and node.last_switch == "failover")
 
 
 def is_awaited(sentinel: Sentinel, group: Group) -> bool:
     """Return whether the primary has handed its role over, and no INFO has shown yet who has it."""
     primary = group.primary
-    has_stepped_down = primary.role == "slave" and primary.has_role_by_failover and primary.down_since_ms is None
+    has_stepped_down = primary.role == "slave" and primary.last_switch == "failover" and primary.down_since_ms is None
     return has_stepped_down and find(sentinel, group) is None
 
 
@@ -69,11 +69,10 @@ def _is_successor(sentinel: Sentinel, group: Group, node: Node) -> bool:
     if not node.history_ids or not primary.history_ids:
         return False
     if primary.role == "slave":
-        return (node.was_promoted or node.has_role_by_failover) and primary.history_ids[0] == node.history_ids[0]
+        return (node.was_promoted or node.last_switch == "failover") and primary.history_ids[0] == node.history_ids[0]
     # A primary that was promoted since its start may have acknowledged writes, however small its offset is.
-    has_new_role = primary.has_role_by_failover or primary.has_role_by_order
-    is_from_files = primary.has_just_restarted(sentinel.now_ms) and not has_new_role
-    return node.has_role_by_failover and is_from_files and _has_all_data(group, node)
+    is_from_files = primary.has_just_restarted(sentinel.now_ms) and not primary.last_switch
+    return node.last_switch == "failover" and is_from_files and _has_all_data(group, node)
 
 
 def _has_led(group: Group, node: Node) -> bool:

@@ -28,6 +28,7 @@ from trivet_node.replication.handshake import (
     WRONG_NODE,
 )
 from trivet_node.replication.primary_link import CONNECTED
+from trivet_node.replication.recovery import Offer
 from trivet_node.replication.replicas import ONLINE, Replica
 from trivet_node.replication.role import Cause
 from trivet_node.server import shutdown
@@ -121,17 +122,20 @@ def psync(server: Server, client: Client, arguments: list[bytes]) -> None:
     next_offset = parse_integer(arguments[2])
     if purpose == FAILOVER and not _is_successor_already(server, client, arguments[1], next_offset):
         _replace_primary(server, client, arguments[1], next_offset)
-    if server.role.is_recovering() and next_offset is not None and client.flags & REPLICA == 0:
-        recovery.note_offer(server, server.replication.replicas.get_or_create(client), arguments[1], next_offset)
-        raise CommandError(TAKES_NEWER_DATA)
-    if _may_synchronize(server, client, purpose == RECOVERY and _has_newer_data(server, arguments[1], next_offset)):
+    is_recovery = purpose == RECOVERY and _has_newer_data(server, arguments[1], next_offset)
+    if _may_synchronize(server, client, is_recovery or server.role.is_recovering()):
         if next_offset is None:
             raise CommandError(errors.NOT_AN_INTEGER)
         replica = server.replication.replicas.get_or_create(client)
-        if recovery.take_newer_data(server, replica, arguments[1], next_offset, purpose == TORN):
+        offer = _offer_of(replica, arguments[1], next_offset)
+        if recovery.take_newer_data(server, offer, purpose == TORN):
             raise CommandError(TAKES_NEWER_DATA)
-        recovery.save_only_copy(server, replica, arguments[1], next_offset)
+        recovery.save_only_copy(server, replica, offer)
         sync.synchronize_replica(server, client, arguments[1], next_offset)
+
+
+def _offer_of(replica: Replica, replication_id: bytes, next_offset: int) -> Offer:
+    return Offer(replica.host(), replica.listening_port, replication_id.lower(), next_offset)
 
 
 def _is_successor_already(server: Server, client: Client, replication_id: bytes, next_offset: int | None) -> bool:
@@ -147,7 +151,7 @@ def _is_successor_already(server: Server, client: Client, replication_id: bytes,
     if server.cluster is not None or server.synchronous.in_sync.members() or failover.is_under_way(server):
         return False
     replica = server.replication.replicas.get_or_create(client)
-    if recovery.take_newer_data(server, replica, replication_id, next_offset, False):
+    if recovery.take_newer_data(server, _offer_of(replica, replication_id, next_offset), False):
         raise CommandError(TAKES_NEWER_DATA)
     history = server.replication.history
     return replication_id.lower() != history.id and history.can_continue(replication_id, next_offset)
@@ -192,16 +196,16 @@ def sync_(server: Server, client: Client, arguments: list[bytes]) -> None:
         sync.synchronize_replica(server, client, b"?", -1)
 
 
-def _may_synchronize(server: Server, client: Client, has_newer_data: bool = False) -> bool:
+def _may_synchronize(server: Server, client: Client, is_recovery: bool = False) -> bool:
     if client.flags & REPLICA != 0:
         return False
-    if failover.is_under_way(server) and not has_newer_data:
+    if failover.is_under_way(server) and not is_recovery:
         raise CommandError(b"NOMASTERLINK Can't SYNC while failing over")
     primary_link = server.replication.primary_link
     in_sync = server.synchronous.in_sync
     if server.role.is_primary and in_sync.members() and in_sync.state is not State.LEADS:
         raise CommandError(b"NOMASTERLINK Can't SYNC while this node is not the primary of its in-sync set")
-    if primary_link is not None and primary_link.state != CONNECTED and not has_newer_data:
+    if primary_link is not None and primary_link.state != CONNECTED and not is_recovery:
         raise CommandError(b"NOMASTERLINK Can't SYNC while not connected with my master")
     replica = server.replication.replicas.find(client)
     if replica is not None and not replica.wants_keys and not replica.accepts_eof:

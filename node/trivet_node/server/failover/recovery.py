@@ -109,15 +109,14 @@ def mention_own_data(server: Server, handshake: Handshake) -> None:
         handshake.add_capability(EARLIER_DATA)
 
 
-def save_only_copy(server: Server, replica: Replica, replication_id: bytes, next_offset: int) -> None:
+def save_only_copy(server: Server, replica: Replica, offer: Offer) -> None:
     """Raise CommandError if the replica has data that this primary had before it started empty."""
     history, start = server.replication.history, server.replication.empty_start
     if server.cluster is not None or server.synchronous.in_sync.members():
         return
     has_substitute = start is not None and start.has_substitute
-    if not has_substitute and any(history.can_continue(name, next_offset) for name in replica.own_ids):
+    if not has_substitute and any(history.can_continue(name, offer.next_offset) for name in replica.own_ids):
         return
-    offer = Offer(replica.host(), replica.listening_port, replication_id.lower(), next_offset)
     if start is not None and offer.name() not in start.served and server.config.replica_recovery_wait != 0:
         if replica.own_ids:
             is_wanted = _may_give_up_data(server, start, offer)
@@ -191,13 +190,17 @@ def is_under_way(server: Server) -> bool:
     return server.replication.recovery.state != INACTIVE
 
 
-def take_newer_data(server: Server, replica: Replica, replication_id: bytes, next_offset: int, is_torn: bool) -> bool:
-    """Start to take the data of a replica that has sent PSYNC, if they are newer. Return whether that has started.
+def take_newer_data(server: Server, offer: Offer, is_torn: bool) -> bool:
+    """Start to take the data of a replica that has sent PSYNC, if they are newer. Return whether it must wait.
 
     Torn data waits until all replicas can have asked, because a replica with newer data could not continue it.
     """
     recovery = server.replication.recovery
-    offer = Offer(replica.host(), replica.listening_port, replication_id.lower(), next_offset)
+    if server.role.is_recovering():
+        # The sentinels may choose this replica, and it may have more than the one that this node copies.
+        if offer.port != 0:
+            recovery.offers[offer.name()] = offer
+        return True
     if recovery.state != WAITS_FOR_REPLICAS or offer.port == 0 or server.role.is_replica:
         return False
     if server.replication.is_empty_since_start() and not recovery.torn_id:
@@ -210,13 +213,6 @@ def take_newer_data(server: Server, replica: Replica, replication_id: bytes, nex
     if not is_torn:
         _take(server, recovery, offer)
     return not is_torn
-
-
-def note_offer(server: Server, replica: Replica, replication_id: bytes, next_offset: int) -> None:
-    """Remember what a replica has that sends PSYNC during the copy. It may be the one that the sentinels choose."""
-    offer = Offer(replica.host(), replica.listening_port, replication_id.lower(), next_offset)
-    if offer.port != 0:
-        server.replication.recovery.offers[offer.name()] = offer
 
 
 def _is_newer(server: Server, offer: Offer) -> bool:
