@@ -4,6 +4,8 @@ Promises about order:
 
 - The requests of one turn of the event loop leave in one write. A lone caller's request leaves at once.
 - Before a request is sent on an idle link, the link reads. So a connection that the server has closed loses no command.
+- A readable socket is read until it is empty, or has given _TURN_BYTES. With one piece in each turn, a busy event loop
+  would fall behind the server, which closes a connection at its output limit.
 - Before a tick, the links read. So a reply that has arrived while the application was busy is no timeout.
 
 All work on the machine passes apply(). A signal handler can raise an exception anywhere in it, as Ctrl-C does, and
@@ -42,8 +44,8 @@ MachineMaker = Callable[[Host], Machine]
 
 # More than a TLS record, so that no decrypted bytes stay behind when the socket has none.
 _RECEIVE_BYTES: Final = 65536
-# A server that never pauses must not keep read_now() for ever.
-_READS_AT_ONCE: Final = 256
+# About as much as the system keeps for one socket. A server that never pauses must not keep the event loop for ever.
+_TURN_BYTES: Final = 4 << 20
 _WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 SHELLS: Final["weakref.WeakSet[Shell]"] = weakref.WeakSet()
 # The links with TLS that a thread is opening. The process waits about a second for them when it exits.
@@ -61,6 +63,8 @@ class Channel:
         self.fd = sock.fileno()
         self.unsent: bytes | memoryview = b""
         self.probe = new_probe(self.fd)
+        # A smaller piece has emptied the socket. TLS gives one record at a time, of any size.
+        self.full_piece_bytes = _RECEIVE_BYTES if link.options.tls is None else 1
 
 
 class Shell(ABC):
@@ -175,9 +179,8 @@ class Shell(ABC):
 
     def read_now(self, link: Link) -> None:
         channel = self._channels.get(link)
-        reads = 0
-        while channel is not None and reads < _READS_AT_ONCE and channel.probe(0) and self._read(channel):
-            reads += 1
+        if channel is not None and channel.probe(0):
+            self._read(channel, seeks_end=True)
 
     def tick_by(self, time: float) -> None:
         if time < self._tick_at and not self.is_closed:
@@ -269,24 +272,26 @@ class Shell(ABC):
             self._watch(channel)
             self._write(channel)
 
-    def _read(self, channel: Channel) -> bool:
-        """Return whether bytes have arrived, and the link is still open."""
-        link = channel.link
-        if link.is_closed:
-            return False
-        try:
-            data = channel.sock.recv(_RECEIVE_BYTES)
-        except _WOULD_BLOCK:
-            return False
-        except OSError as error:
-            _raise_unless_from_socket(error)
-            link.close(error.with_traceback(None))
-            return False
-        if data:
+    def _read(self, channel: Channel, seeks_end: bool = False) -> None:
+        """Give the link what has arrived. With `seeks_end`, also find a close that follows the last bytes."""
+        link, left_bytes = channel.link, _TURN_BYTES
+        while not link.is_closed:
+            try:
+                data = channel.sock.recv(_RECEIVE_BYTES)
+            except _WOULD_BLOCK:
+                return
+            except OSError as error:
+                _raise_unless_from_socket(error)
+                link.close(error.with_traceback(None))
+                return
+            if not data:
+                link.close(ConnectionClosed("connection closed by the peer"))
+                return
             link.received(data)
-        else:
-            link.close(ConnectionClosed("connection closed by the peer"))
-        return not link.is_closed
+            left_bytes -= len(data)
+            may_have_more = seeks_end or len(data) >= channel.full_piece_bytes
+            if not may_have_more or left_bytes <= 0 or link.is_closed or not channel.probe(0):
+                return
 
     def _flush(self) -> None:
         unflushed = self._unflushed
@@ -296,7 +301,7 @@ class Shell(ABC):
                 channel = self._channels.get(link)
                 if channel is not None and not channel.unsent:
                     if not link.expects_replies and channel.probe(0):
-                        self.read_now(link)
+                        self._read(channel, seeks_end=True)
                     self._write(channel)
         finally:
             self._will_flush = False
