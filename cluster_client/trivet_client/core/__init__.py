@@ -4,6 +4,7 @@ machine          the state of one client, and the jobs that callers wait for
 batch            the job that runs commands, in rounds and with a deadline
 shards           whether a shard is well, suspect or down; its probe, and its queue of waiting batches
 order            which commands of a pipeline may be repeated without changing their order
+abandoned        the writes of cancelled callers, which later calls must not overtake
 watch            the batches of a transaction with WATCH
 sessions         after a lost reply, asks a shard with synchronous replication what has run
 bookmarks        after a break, asks a primary what a watch or a subscription has missed

@@ -25,6 +25,7 @@ from typing import Final
 
 from trivet_client.arguments import pack_command
 from trivet_client.core import order
+from trivet_client.core.abandoned import Write
 from trivet_client.core.bookmarks import ask_for_busy_notices, ask_for_commands
 from trivet_client.core.calls import Call, Decision, WaitCall
 from trivet_client.core.group_commit import CommitLink, ConfirmedExchange
@@ -69,6 +70,8 @@ class Batch(Job):
     _block_s = 0.0
     _blocked_s = 0.0
     _borrowed: tuple[Link, ...] = ()
+    _may_share = True
+    _earlier: Sequence[Write] = ()
 
     def __init__(self, calls: Sequence[Call], options: Options) -> None:
         self.calls = calls
@@ -85,6 +88,10 @@ class Batch(Job):
         machine.jobs[self] = None
         # Only a tick that is due before the deadline shows a stall in time.
         machine.host.tick_by(now + (TICK_S if timeout_s > 2 * TICK_S else timeout_s / 2))
+        if machine.nodes.abandoned.links:
+            shares = self._may_share and not any(call.block_s or call.confirmation for call in self._open)
+            writes = machine.nodes.abandoned.before(self._open)
+            self._earlier = [each for each in writes if not (shares and machine.nodes.is_shared(each.link))]
         if machine.router.fetched is EMPTY:
             machine.discovery.request()
         else:
@@ -218,7 +225,17 @@ class Batch(Job):
             call.is_lost = False
         self._send_round()
 
+    def _waits_for_earlier(self) -> bool:
+        self._earlier = [write for write in self._earlier if write.is_pending]
+        if self._earlier:
+            for call in self._open:
+                retry_later(call, "an earlier write to its key has no reply yet")
+            self._wait()
+        return bool(self._earlier)
+
     def _send_round(self) -> None:
+        if self._earlier and self._waits_for_earlier():
+            return
         self.rounds += 1
         calls = self._open
         if len(calls) > 1:
@@ -654,6 +671,7 @@ class Batch(Job):
         parts = list(self._parts.items())
         for exchange, (link, calls) in parts:
             link.withdraw(exchange)
+            self.machine.nodes.abandoned.add(link, exchange, calls)
             if isinstance(exchange, CoveredExchange):
                 resumption.withdraw(exchange)
             earlier_cause = f", before: {calls[0].last_cause}" if calls[0].last_cause else ""

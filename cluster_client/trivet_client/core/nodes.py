@@ -15,6 +15,7 @@ from collections.abc import Callable, Container, Iterable
 from functools import partial
 from typing import Final, NamedTuple
 
+from trivet_client.core.abandoned import AbandonedWrites
 from trivet_client.core.group_commit import CommitLink
 from trivet_client.core.handshake import Purpose
 from trivet_client.core.link import HEARTBEAT_S, PING, TICK_S, Exchange, Host, Link
@@ -80,6 +81,8 @@ class Node:
         self.opening: set[Link] = set()
         self.spare: dict[Link, None] = {}
         self.waiting: dict[Link, OnSpare] = {}
+        # Lent links that close when their abandoned writes have replies.
+        self.draining: dict[Link, None] = {}
         self.is_listed = False
         self.left_at = math.inf
         self.pinged_at = -math.inf
@@ -122,6 +125,7 @@ class Nodes:
     ) -> None:
         self.options = options
         self.login = Login(host, options, self.retire)
+        self.abandoned = AbandonedWrites()
         self._host = host
         self._track = track
         self._on_refusal = on_refusal
@@ -181,7 +185,10 @@ class Nodes:
             return
         node = self._nodes[link.address]
         first = next(iter(node.waiting), link)
-        if not link.is_idle or link.is_retired or first.purpose is not link.purpose:
+        if link in self.abandoned.links:
+            node.draining[link] = None
+            self._host.tick_by(self._host.now() + TICK_S)
+        elif not link.is_idle or link.is_retired or first.purpose is not link.purpose:
             link.close()
         elif first is link:
             node.spare[link] = None
@@ -238,6 +245,9 @@ class Nodes:
     def has_slow_node(self, now: float, besides: Container[Address]) -> bool:
         return any(node.is_listed and node.is_slow(now) and each not in besides for each, node in self._nodes.items())
 
+    def is_shared(self, link: Link) -> bool:
+        return self._node(link.address).shared.get(False) is link
+
     def is_connected(self, address: Address) -> bool:
         link = self._node(address).shared.get(False)
         return link is not None and link.is_ready
@@ -268,6 +278,7 @@ class Nodes:
     def tick(self, now: float) -> float:
         """Return the time of the next tick."""
         pause_s = math.inf
+        self.abandoned.forget_answered()
         for node in list(self._nodes.values()):
             for link in list(node.links):
                 self._check_timeout(link, now)
@@ -331,7 +342,7 @@ class Nodes:
         return link.is_closed
 
     def _forget(self, node: Node, link: Link) -> None:
-        for links in (node.links, node.spare, node.waiting):
+        for links in (node.links, node.spare, node.waiting, node.draining):
             links.pop(link, None)
         node.lent.discard(link)
         self.login.forget(link)
@@ -369,6 +380,8 @@ class Nodes:
             if link.is_idle and now - link.heard_at >= _UNUSED_S:
                 link.close()
         for link in [link for link in node.links if link.is_retired and link.is_idle and link not in node.lent]:
+            link.close()
+        for link in [link for link in node.draining if link not in self.abandoned.links]:
             link.close()
         if not node.links and not node.is_listed and now - node.failed_at >= _UNUSED_S:
             del self._nodes[node.address]

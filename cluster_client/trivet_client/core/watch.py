@@ -32,6 +32,7 @@ class WatchUnavailable(WatchError, ClusterUnavailable):
 class WatchBatch(Batch):
     """Runs WATCH on a borrowed link. If that succeeds, the caller holds the link until release()."""
 
+    _may_share = False
     held: Link | None = None
     # EXEC ends the watch.
     has_executed = False
@@ -144,6 +145,7 @@ class Continuation(WatchBatch):
 class WatchedBatch(CachedBatch):
     """Runs calls on the link of a watch. They get another attempt only if the watch continues."""
 
+    _may_share = False
     _has_waited = False
 
     def __init__(self, calls: Sequence[Call], options: Options, watch: WatchBatch) -> None:
@@ -176,10 +178,12 @@ class WatchedBatch(CachedBatch):
             self._watch.has_executed = True
             if isinstance(first.outcome, Exception) and self._watch.held is not None:
                 # EXEC may not have reached the server, so the link may still watch.
-                self._watch.held.close()
+                self._watch.held.is_retired = True
         super().finish()
 
     def _send_round(self) -> None:
+        if self._earlier and self._waits_for_earlier():
+            return
         link = self._watch.held
         if self.machine.shards.troubled and link is not None and not link.is_closed and self._held(self._open):
             self._wait()
