@@ -148,7 +148,8 @@ class Options:
     fail_fast                 after one call has waited in vain for a shard, further calls to it raise
                               ClusterUnavailable at once, until a probe in the background gets an answer. The probe
                               follows a failover, and ends if nobody has wanted the shard for a minute. Reads still go
-                              to replicas if they may.
+                              to replicas if they may. The releases, renewals and acknowledgements of recipes keep
+                              their whole time.
     fail_fast_after_s         with `fail_fast`, only one call waits for a shard for its whole `retry_timeout_s`. The
                               others have waited in vain after this time.
     max_waiting_calls         the most calls that wait for one shard while it is suspect or down. A pipeline counts as

@@ -192,9 +192,9 @@ class Cache(OnceRecipe):
         return cast(T, self._serializer.loads(await self._fetch(entry, loader, ttl_ms)))
 
     async def _fetch(self, entry: _Entry, loader: _Loader, ttl_ms: int) -> bytes:
-        owner = unique_id()
+        owner, deadline = unique_id(), monotonic() + self._wait_timeout_s
         try:
-            return await self._fetch_as(owner, entry, loader, ttl_ms)
+            data = await self._fetch_as(owner, entry, loader, ttl_ms, deadline)
         except ClientError:
             raise
         except BaseException:
@@ -202,9 +202,12 @@ class Cache(OnceRecipe):
             with suppress(ClientError):
                 await shielded(self._try, cache.RELEASE, entry, owner)
             raise
+        return await self._load_locally(entry, loader, deadline) if data is None else data
 
-    async def _fetch_as(self, owner: bytes, entry: _Entry, loader: _Loader, ttl_ms: int) -> bytes:
-        deadline = monotonic() + self._wait_timeout_s
+    async def _fetch_as(
+        self, owner: bytes, entry: _Entry, loader: _Loader, ttl_ms: int, deadline: float
+    ) -> bytes | None:
+        """Return None if the server is down."""
         early_factor, pause_s = self._early_reload * random.expovariate(1), _FIRST_PAUSE_S
         while reply := await self._try(cache.READ, entry, owner, self._lease_ms, early_factor):
             lease, data = reply
@@ -217,7 +220,7 @@ class Cache(OnceRecipe):
             await sleep(min(remaining_s, pause_s * random.uniform(0.5, 1)))
             # A caller that has waited for a value does not reload it early.
             early_factor, pause_s = 0, min(2 * pause_s, _LONGEST_PAUSE_S)
-        return await self._load_locally(entry, loader, deadline)
+        return None
 
     async def _load_and_store(self, entry: _Entry, owner: bytes, lease: bytes, loader: _Loader, ttl_ms: int) -> bytes:
         async def renew() -> bool:

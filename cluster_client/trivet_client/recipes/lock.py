@@ -89,8 +89,9 @@ class Lock(BaseLock[FencedLease]):
 
     async def _attempt(self, owner: bytes) -> FencedLease | float:
         keys = self._key, self._key + b":token", self._wanted_key
-        for _ in range(_SLOW_ATTEMPTS):
-            step = await self._acquire_script(keys, (owner, self._ttl_ms, self._remember_ms), lambda reply: reply > 0)
+        args = owner, self._ttl_ms, self._remember_ms
+        for attempt in range(_SLOW_ATTEMPTS):
+            step = await self._acquire_script(keys, args, lambda reply: reply > 0, has_run=attempt > 0)
             if step.reply < 0:
                 return -int(step.reply) / 1000
             if self._is_fresh(step.sent_at):

@@ -156,9 +156,14 @@ class ReplicatedScript:
         args: Sequence[Argument],
         has_written: Callable[[Any], bool] = bool,
         timeout_s: float = math.inf,
+        *,
         has_alternative: bool = False,
+        has_run: bool = False,
     ) -> Confirmed:
-        """Raises NotReplicated after `retry_timeout_s` or `timeout_s`. `has_written` tells which replies need WAIT."""
+        """Raises NotReplicated after `retry_timeout_s` or `timeout_s`. `has_written` tells which replies need WAIT.
+
+        If the same step `has_run` before, a failure is ConnectionLost, and never ClusterUnavailable.
+        """
         if self._replicas is None and not self._client.topology.shards:
             await self._client.refresh_topology()
         deadline = monotonic() + min(self._client.options.retry_timeout_s, timeout_s)
@@ -175,7 +180,7 @@ class ReplicatedScript:
                 counts = should_count and self._replicas is None
                 call = (self._counting_script if counts else self._script).make_call(keys, args)
                 call.confirmation = Confirmation(asked, wait_ms) if asked else None
-                call.has_alternative, call.may_have_run = has_alternative, failure is not None
+                call.has_alternative, call.may_have_run = has_alternative, has_run or failure is not None
                 step, live = await self._run(call, keys[0], counts)
                 wanted = max(asked, live, self._shard_of(keys[0])[1])
                 if step.is_synchronous or not has_written(step.reply) or step.replicas >= wanted:

@@ -3,6 +3,7 @@
 from functools import partial
 from time import monotonic
 
+import anyio
 import pytest
 
 from tests.simulation.client.applications import after, connect, lasting, machine_of, together
@@ -101,3 +102,54 @@ async def test_only_the_failed_shard_is_skipped_until_its_failover(shell, trivet
                 await patient.with_options(retry_timeout_s=0.05).get("a")
         async with trivet_cluster.primary_killed("a"):
             await eventually(works)
+
+
+async def test_releases_renewals_and_acknowledgements_outlast_a_stall(shell, trivet_server):
+    async def hold(name):
+        async with shell.Lock(client, name, ttl_s=600) as lease:
+            await anyio.sleep(1)
+            if name < "5":
+                await lease.renew()
+
+    async def finish(job):
+        await anyio.sleep(1)
+        if job.data < b"3":
+            assert await queue.extend(job)
+        await (queue.ack(job) if job.data < b"7" else queue.fail(job, retry=False))
+
+    async def load():
+        await anyio.sleep(2.5)
+        return "loaded"
+
+    async def stall():
+        await anyio.sleep(0.2)
+        async with trivet_server.paused(trivet_server.port):
+            # The first of these calls finds the stall, and the others make the client fail fast.
+            await together(partial(anyio.sleep, 3.5), *(partial(after, each, hasty.get, "a") for each in (0, 0.6, 0.7)))
+
+    async with connect(shell, trivet_server, fail_fast=True) as client:
+        hasty, queue = client.with_options(retry_timeout_s=1), shell.WorkQueue(client, "a")
+        cache = shell.Cache(client, "c", ttl_s=600, lease_s=600, server_timeout_s=2)
+        for number in range(10):
+            await queue.enqueue(str(number))
+        jobs = [partial(after, 0, finish, await queue.take()) for _ in range(10)]
+        holders = (partial(after, 0, hold, str(number)) for number in range(10))
+        outcomes = await together(stall, *holders, *jobs, partial(cache.get_or_load, "key", load))
+        await eventually(lambda: not machine_of(client).shards.troubled)
+        assert (await client.keys("lock:{?}"), outcomes) == ([], [*[None] * 21, "loaded"])
+        assert (await client.xlen("queue:{a}"), (await queue.counts()).dead, await cache.get("key")) == (0, 3, "loaded")
+
+
+async def test_new_work_of_recipes_still_fails_at_once(shell, trivet_server):
+    def load():
+        raise KeyError
+
+    async with connect(shell, trivet_server, fail_fast=True, retry_timeout_s=2) as client, trivet_server.clients_cut():
+        await after(0, client.get, "a")
+        started_at = monotonic()
+        for step in (shell.Lock(client, "a").acquire, shell.WorkQueue(client, "a").take):
+            with pytest.raises(ClusterUnavailable, match=NOT_SENT):
+                await step()
+        with pytest.raises(KeyError):
+            await shell.Cache(client, "c", ttl_s=600).get_or_load("key", load)
+        assert monotonic() - started_at < 0.1

@@ -17,6 +17,9 @@ from trivet_client.sync.client import BaseClient
 
 C = TypeVar("C", bound=BaseClient[Any])
 
+# These steps keep or give back a lease or a job. They ignore `fail_fast`, which is meant to refuse new work: if they
+# failed in a short stall, a lock would stay held and a job would run again.
+_STEPS_OF_HOLDERS: Final = frozenset({"release", "renew", "store", "ack", "fail", "extend"})
 _WARN_EVERY_S: Final = 60.0
 # For the runtime of each client: when each message was last a warning.
 _WARNED_AT: Final[WeakKeyDictionary[object, dict[str, float]]] = WeakKeyDictionary()
@@ -40,7 +43,9 @@ class Recipe:
 
 
 def step_view(client: C, recipe: object, step: str) -> C:
-    """Return a view whose events and spans have a name such as `WorkQueue.enqueue`."""
+    """Return the view for a step. Its events and spans have a name such as `WorkQueue.enqueue`."""
+    if client.options.fail_fast and step in _STEPS_OF_HOLDERS:
+        client = client.with_options(fail_fast=False)
     if client.options.on_event is None:
         return client
     view = copy.copy(client)

@@ -191,9 +191,9 @@ class Cache(OnceRecipe):
         return cast(T, self._serializer.loads(self._fetch(entry, loader, ttl_ms)))
 
     def _fetch(self, entry: _Entry, loader: _Loader, ttl_ms: int) -> bytes:
-        owner = unique_id()
+        owner, deadline = unique_id(), monotonic() + self._wait_timeout_s
         try:
-            return self._fetch_as(owner, entry, loader, ttl_ms)
+            data = self._fetch_as(owner, entry, loader, ttl_ms, deadline)
         except ClientError:
             raise
         except BaseException:
@@ -201,9 +201,10 @@ class Cache(OnceRecipe):
             with suppress(ClientError):
                 shielded(self._try, cache.RELEASE, entry, owner)
             raise
+        return self._load_locally(entry, loader, deadline) if data is None else data
 
-    def _fetch_as(self, owner: bytes, entry: _Entry, loader: _Loader, ttl_ms: int) -> bytes:
-        deadline = monotonic() + self._wait_timeout_s
+    def _fetch_as(self, owner: bytes, entry: _Entry, loader: _Loader, ttl_ms: int, deadline: float) -> bytes | None:
+        """Return None if the server is down."""
         early_factor, pause_s = self._early_reload * random.expovariate(1), _FIRST_PAUSE_S
         while reply := self._try(cache.READ, entry, owner, self._lease_ms, early_factor):
             lease, data = reply
@@ -216,7 +217,7 @@ class Cache(OnceRecipe):
             sleep(min(remaining_s, pause_s * random.uniform(0.5, 1)))
             # A caller that has waited for a value does not reload it early.
             early_factor, pause_s = 0, min(2 * pause_s, _LONGEST_PAUSE_S)
-        return self._load_locally(entry, loader, deadline)
+        return None
 
     def _load_and_store(self, entry: _Entry, owner: bytes, lease: bytes, loader: _Loader, ttl_ms: int) -> bytes:
         def renew() -> bool:

@@ -19,7 +19,7 @@ from types import EllipsisType
 from typing import Any, Final, Generic, TypeVar, cast
 
 from trivet_client.clock import monotonic
-from trivet_client.errors import ClientError
+from trivet_client.errors import ClientError, ClusterUnavailable
 from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.failures import is_temporary, unique_id
 from trivet_client.recipes.shared.lock import LockLost, LockTimeout
@@ -215,6 +215,9 @@ class BaseLock(ABC, Generic[L]):
                 if left_s <= 0:
                     break
                 self._wait(min(outcome, left_s))
+            except ClusterUnavailable:
+                # Nothing has changed. A release would only keep the caller waiting for the same shard.
+                raise
             except BaseException:
                 if isinstance(outcome, Lease):
                     outcome._is_wanted = False
@@ -275,7 +278,7 @@ class BaseLock(ABC, Generic[L]):
 
     @abstractmethod
     def _attempt(self, owner: bytes) -> L | float:
-        """Return a lease, or the seconds until the next attempt."""
+        """Return a lease, or the seconds until the next attempt. After ClusterUnavailable, `owner` holds nothing."""
 
     @abstractmethod
     def _wait(self, seconds: float) -> None:
