@@ -160,9 +160,9 @@ class Options:
                               due. A read keeps waiting for a primary that is only busy, so that it does not run twice.
     health_check_interval_s   a call takes a new connection in place of one that has been idle for this long, which a
                               gateway or firewall may have forgotten; 0: never
-    max_connections_per_node  the most connections for commands to one node. Blocking commands, searches, WATCH and WAIT
-                              need one each, and wait at this limit. All other calls share one, and the confirmed writes
-                              of recipes another. These two are always available.
+    max_connections_per_node  the most connections to one node. Blocking commands, searches, WATCH and WAIT need one
+                              each, and wait at this limit. All other calls share one, and the confirmed writes of
+                              recipes another if there is room. Subscriptions and one blocking call connect in any case.
     credentials               a function that returns (username, password) within 30 seconds. A plain one runs in a
                               thread, and an async one in the client's event loop, or by asyncio.run() if the client
                               blocks. All connections share its result. The client calls it again when a server refuses

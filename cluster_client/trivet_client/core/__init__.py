@@ -22,7 +22,7 @@ membership       tells the client's own cluster from another one
 router           chooses the node for a command
 calls            a command with its keys and attempts; `command_table` and `known_commands` find the keys
 nodes            the connections to each server
-group_commit     a link on which one WAIT confirms the writes of many callers
+group_commit     one WAIT confirms the writes of many callers
 login            when to call the user's function for credentials, and new tokens for open links
 link             one connection: requests out, replies in; `handshake` opens it
 """

@@ -28,7 +28,7 @@ from trivet_client.core import order
 from trivet_client.core.abandoned import Write
 from trivet_client.core.bookmarks import ask_for_busy_notices, ask_for_commands
 from trivet_client.core.calls import Call, Decision, WaitCall
-from trivet_client.core.group_commit import CommitLink, ConfirmedExchange
+from trivet_client.core.group_commit import ConfirmedExchange, closing_wait
 from trivet_client.core.link import TICK_S, Exchange, Link
 from trivet_client.core.machine import CLOSED, Job, Machine
 from trivet_client.core.router import retry_later
@@ -50,6 +50,8 @@ _RETURN: Final = Decision.RETURN
 # These say that this attempt has not run. They say nothing about an earlier attempt whose reply was lost.
 _REFUSAL_CODES: Final = frozenset({"OOM", "BUSY", "MISCONF", "NOREPLICAS", "NOPERM", "NOAUTH", "NOSCRIPT", "EXECABORT"})
 _BREAKS_MAX: Final = 5
+# A server closes the connection at a request beyond its limit, which is at least this size.
+_LARGE_BYTES: Final = 1 << 20
 _LONGEST_PATIENCE_S: Final = 60.0
 # A recipe's server recognizes a repeated step only until ten seconds after its deadline (`repeat_window_ms`).
 _LATEST_REPETITION_S: Final = 5.0
@@ -326,7 +328,9 @@ class Batch(Job):
             self._submit(link, calls, block_s)
         elif (confirmation := calls[0].confirmation) is not None:
             self._block_s = confirmation.timeout_ms / MS_PER_S
-            link = self.machine.nodes.committing(address, confirmation.replicas, len(calls[0].request))
+            nodes = self.machine.nodes
+            is_apart = len(calls[0].request) > _LARGE_BYTES and nodes.has_room(address, 1)
+            link = self._borrow(address) if is_apart else nodes.committing(address, confirmation.replicas)
             self._submit(link, calls, 0.0, ConfirmedExchange)
         elif self.rounds > 1:
             self._submit(self._link_for_repetition(address, calls), calls, 0.0)
@@ -340,8 +344,10 @@ class Batch(Job):
         if any(call.breaks > 1 for call in broken) and nodes.has_room(address, 2):
             link = self._borrow(address)
             link.is_retired = True
-        elif any(call.breaks > 1 or call.info.reads_only for call in broken) and nodes.has_room(address, 1):
+        elif any(call.breaks > 1 or call.info.reads_only for call in broken):
             link = nodes.for_repetitions(address)
+            if nodes.is_shared(link):
+                return link
         else:
             return nodes.shared(address)
         if any(call.has_timed_out for call in broken):
@@ -398,6 +404,7 @@ class Batch(Job):
         if kind is ConfirmedExchange:
             assert isinstance(exchange, ConfirmedExchange) and calls[0].confirmation is not None
             exchange.confirmation = calls[0].confirmation
+            link.send_in_groups(closing_wait)
         self._parts[exchange] = (link, calls)
         link.submit(exchange)
 
@@ -444,7 +451,7 @@ class Batch(Job):
     def _part_ended(self, exchange: Exchange) -> None:
         link, calls = self._parts[exchange]
         replies = exchange.replies
-        if type(link) is CommitLink and link.holds(exchange):
+        if type(exchange) is ConfirmedExchange and exchange.await_confirmation():
             return
         if len(replies) == len(calls) == exchange.count and ErrorReply not in map(type, replies):
             for index, call in enumerate(calls):

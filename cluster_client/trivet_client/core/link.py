@@ -10,9 +10,10 @@ whose outcome is unknown after a failure.
 A link can have a session (see `sessions`). After a failure, an exchange of it can end a second time, with its receipts.
 """
 
+import math
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Sequence
-from itertools import chain
+from itertools import chain, islice
 from typing import Any, Final, Protocol
 
 from trivet_client.arguments import pack_command
@@ -207,6 +208,9 @@ class Link:
         self._queued: OrderedDict[Exchange, None] = OrderedDict()
         self._sent: deque[Exchange] = deque()
         self._unanswered = 0
+        # See send_in_groups(). Nothing follows the latest trailer before its reply.
+        self._trailer_for: Callable[[Iterable[Exchange]], Exchange | None] | None = None
+        self._trailer: Exchange | None = None
         # The last time at which the link made progress, or began to wait.
         self._progress_at = 0.0
 
@@ -262,6 +266,10 @@ class Link:
         self.submit(opening)
         self._queued.move_to_end(opening, last=False)
         self.session = session
+
+    def send_in_groups(self, trailer_for: Callable[[Iterable[Exchange]], Exchange | None]) -> None:
+        """From now on, the function gets the exchanges that leave together. Its result, if any, leaves with them."""
+        self._trailer_for = trailer_for
 
     def end_unsent(self, exchanges: Sequence[Exchange]) -> None:
         """End queued exchanges without replies."""
@@ -325,20 +333,30 @@ class Link:
 
     def take_output(self) -> bytes:
         """Return the next bytes to send. Their requests count as sent from now on."""
-        queued, sent = self._queued, self._sent
         if not self.is_ready:
             greeting, self._greeting = self._greeting, None
-            queued = OrderedDict() if greeting is None else OrderedDict({greeting: None})
-        if not queued:
+            return b"" if greeting is None else self._take(OrderedDict({greeting: None}), WINDOW, math.inf)
+        if not self._queued:
             return b""
+        window = WINDOW if self.session is None or self.session.id else 1
+        if self._trailer_for is None:
+            return self._take(self._queued, window, _WRITE_BYTES)
+        if self._sent and self._sent[-1] is self._trailer:
+            return b""
+        earlier = len(self._sent)
+        data = self._take(self._queued, window, math.inf)
+        trailer = self._trailer = self._trailer_for(islice(self._sent, earlier, None))
+        return data if trailer is None else data + self._take(OrderedDict({trailer: None}), math.inf, math.inf)
+
+    def _take(self, queued: OrderedDict[Exchange, None], window: float, size_max: float) -> bytes:
+        sent = self._sent
         if not sent:
             self._start_waiting()
         self.sent_at = self._progress_at
         parts = []
         size = 0
         session = self.session
-        window = WINDOW if session is None or session.id else 1
-        while queued and self._unanswered < window and size < _WRITE_BYTES:
+        while queued and self._unanswered < window and size < size_max:
             exchange, _ = queued.popitem(False)
             parts.append(exchange.data)
             size += len(exchange.data)

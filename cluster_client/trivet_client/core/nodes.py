@@ -4,6 +4,10 @@ shared      one for each purpose; all ordinary calls use it at the same time. Co
 borrowed    for one caller at a time: blocking commands, searches, WATCH, WAIT. Limited, and used again
 dedicated   for one owner until it closes: the feed of all subscriptions, and raw connections
 
+`max_connections_per_node` counts all of them. Borrowers may block for ever, so they leave a place for the plain shared
+link, and one for confirmed writes once the node has had any. The first borrower and a dedicated link open in any case.
+If that exceeds the limit, the next link that a borrower gives back is closed.
+
 A crowd of borrowers gets its links gradually, because hundreds of TLS handshakes at once would all time out. Each waits
 with a link that is not opened yet, until that one may open or another borrower gives back an open one.
 
@@ -16,7 +20,6 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from trivet_client.core.abandoned import AbandonedWrites
-from trivet_client.core.group_commit import CommitLink
 from trivet_client.core.handshake import Purpose
 from trivet_client.core.link import HEARTBEAT_S, PING, TICK_S, Exchange, Host, Link
 from trivet_client.core.login import Login
@@ -38,19 +41,15 @@ _HANG_UPS_MAX: Final = 2
 # As many links for borrowers open at once as the node has accepted already, but within these limits.
 _OPENING_MIN: Final = 8
 _OPENING_MAX: Final = 64
-_LARGE_BYTES: Final = 1 << 20
 
 # Moves a borrower's requests from its waiting link to an open one.
 OnSpare = Callable[[Link, Link], None]
 
 
 class _Writes(NamedTuple):
-    """The writes that share a `CommitLink`."""
+    """The key of a link for confirmed writes. A WAIT for too many replicas must not delay other writes."""
 
-    # A WAIT for too many replicas must not delay other writes.
     replicas: int
-    # A server closes the connection at a request beyond its limit, which is at least _LARGE_BYTES.
-    are_large: bool
 
 
 class Offer:
@@ -83,6 +82,7 @@ class Node:
         self.waiting: dict[Link, OnSpare] = {}
         # Lent links that close when their abandoned writes have replies.
         self.draining: dict[Link, None] = {}
+        self.has_confirmed_writes = False
         self.is_listed = False
         self.left_at = math.inf
         self.pinged_at = -math.inf
@@ -99,7 +99,7 @@ class Node:
 
     @property
     def committing(self) -> list[Link]:
-        return [link for link in self.shared.values() if isinstance(link, CommitLink)]
+        return [link for key, link in self.shared.items() if isinstance(key, _Writes)]
 
     def close(self, failure: Exception | None, links: Iterable[Link] | None = None) -> None:
         """Close these links, by default all. The waiting ones close too, or they would open in the place of these."""
@@ -142,29 +142,35 @@ class Nodes:
                 link = self._new_link(node, Purpose.TRACKING)
                 self._track(link)
             node.shared[replica_reads] = link
-            link.open()
+            self._open_at_once(node, link)
         return link
 
-    def committing(self, address: Address, replicas: int, size_bytes: int) -> Link:
-        """Return the link for a write that this many replicas must confirm."""
-        node, writes = self._node(address), _Writes(replicas, size_bytes > _LARGE_BYTES)
+    def committing(self, address: Address, replicas: int) -> Link:
+        """Return the link for a write that this many replicas must confirm. At the limit, it has other uses too."""
+        node, writes = self._node(address), _Writes(replicas)
+        node.has_confirmed_writes = True
         link = node.shared.get(writes)
         if link is None or self._close_if_stale(link):
-            link = node.shared[writes] = self._new_link(node, kind=CommitLink)
-            link.open()
+            # The first such link takes the place that is kept for it. One place must remain for borrowers.
+            if not self.has_room(address, bool(node.committing) + (not node.lent)):
+                return next(iter(node.committing), None) or self.shared(address)
+            link = node.shared[writes] = self.dedicated(address)
         return link
 
     def for_repetitions(self, address: Address) -> Link:
-        """Return a second shared link, for calls that may have broken the first. It closes when it is idle."""
+        """Return a second shared link, for calls that may have broken the first. At the limit, return the first."""
         node = self._node(address)
         if None not in node.shared:
+            if not self.has_room(address, 1):
+                return self.shared(address)
             node.shared[None] = self.dedicated(address)
             node.shared[None].is_retired = True
         return node.shared[None]
 
     def has_room(self, address: Address, links: int) -> bool:
-        """Return whether the limit allows this many links besides the shared one and those of borrowers."""
-        return len(self._node(address).lent) + links < self.options.max_connections_per_node
+        """Return whether the limit allows this many further links, if necessary in the place of spare ones."""
+        node = self._node(address)
+        return self._free(node) + len(node.spare) >= links
 
     def borrow(self, address: Address, replica_reads: bool, on_spare: OnSpare) -> Link:
         """Return a link for the caller alone, who must give it back or close it. It may have to wait unopened."""
@@ -188,7 +194,7 @@ class Nodes:
         if link in self.abandoned.links:
             node.draining[link] = None
             self._host.tick_by(self._host.now() + TICK_S)
-        elif not link.is_idle or link.is_retired or first.purpose is not link.purpose:
+        elif not link.is_idle or link.is_retired or first.purpose is not link.purpose or self._has_too_many(node):
             link.close()
         elif first is link:
             node.spare[link] = None
@@ -198,8 +204,9 @@ class Nodes:
             first.close()
 
     def dedicated(self, address: Address) -> Link:
-        link = self._new_link(self._node(address))
-        link.open()
+        node = self._node(address)
+        link = self._new_link(node)
+        self._open_at_once(node, link)
         return link
 
     def retire(self, link: Link) -> None:
@@ -310,17 +317,29 @@ class Nodes:
             self._nodes[address] = Node(address)
         return self._nodes[address]
 
-    def _new_link(self, node: Node, purpose: Purpose = Purpose.PLAIN, kind: type[Link] = Link) -> Link:
-        link = kind(self._host, node.address, self.options, self.login, purpose)
+    def _new_link(self, node: Node, purpose: Purpose = Purpose.PLAIN) -> Link:
+        link = Link(self._host, node.address, self.options, self.login, purpose)
         link.on_ready = partial(self._link_ready, node)
         link.on_close.append(partial(self._forget, node))
         node.links[link] = None
         return link
 
+    def _free(self, node: Node) -> int:
+        """Return how many further links the limit allows, besides those whose places are kept. It can be negative."""
+        kept = (False not in node.shared) + (node.has_confirmed_writes and not node.committing)
+        return self.options.max_connections_per_node - kept - len(node.links) + len(node.waiting)
+
+    def _has_too_many(self, node: Node) -> bool:
+        return len(node.lent) > 1 and self._free(node) < 0
+
+    def _open_at_once(self, node: Node, link: Link) -> None:
+        if node.spare and len(node.links) > self.options.max_connections_per_node:
+            next(iter(node.spare)).close()
+        link.open()
+
     def _open_waiting(self, node: Node) -> None:
-        lent_max = max(1, self.options.max_connections_per_node - 1 - len(node.committing))
         opening_max = min(max(_OPENING_MIN, len(node.lent) - len(node.opening)), _OPENING_MAX)
-        while node.waiting and len(node.lent) < lent_max and len(node.opening) < opening_max:
+        while node.waiting and len(node.opening) < opening_max and (not node.lent or self._free(node) > 0):
             link = next(iter(node.waiting))
             del node.waiting[link]
             node.lent.add(link)

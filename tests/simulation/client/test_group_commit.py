@@ -9,7 +9,7 @@ import pytest
 from tests.simulation.client.applications import after, connect, stall, together
 from tests.simulation.client.guarantees import a_crowds_confirmed_jobs_last
 from tests.support.amount import scaled
-from trivet_client import ClientError, ClusterUnavailable, ServerError
+from trivet_client import CallEnded, ClientError, ClusterUnavailable, ServerError
 from trivet_client.recipes import NotReplicated
 
 # Each seed runs another form of the client.
@@ -52,19 +52,34 @@ async def test_waiters_at_the_limit_of_connections_delay_no_renewal(shell, trive
         lease.check()
 
 
-@pytest.mark.trivet_seeds(1)
-@pytest.mark.shells("asyncio")
-async def test_a_group_takes_megabytes_and_an_oversized_job_harms_no_other(shell, trivet_sentinels):
-    """The order of the jobs decides the time, and only asyncio starts tasks in a fixed order."""
+@pytest.mark.parametrize("place", [0, 10, 20])
+async def test_a_group_takes_megabytes_and_an_oversized_job_harms_no_other(shell, trivet_sentinels, place):
     async with connect(shell, trivet_sentinels) as client:
         await client.config_set("proto-max-bulk-len", "1mb")
         queue = shell.WorkQueue(client, "a", replicas=1)
         await queue.enqueue("first")
         async with trivet_sentinels.clients_slow(200):
-            started_at, sizes = monotonic(), [*[500_000] * 10, 1_100_000, *[500_000] * 10]
-            receipts = await together(*(partial(after, 0, queue.enqueue, b"x" * size) for size in sizes))
-            assert monotonic() - started_at < 2.5
-    assert isinstance(receipts.pop(10), ClientError) and {each.replicas for each in receipts} == {1}
+            started_at, sizes = monotonic(), [500_000] * 20
+            sizes.insert(place, 1_100_000)
+            # Only the delays give tasks of trio and threads a fixed order.
+            jobs = (partial(after, index / 10_000, queue.enqueue, b"x" * size) for index, size in enumerate(sizes))
+            receipts = await together(*jobs)
+            # The first job leaves alone, which takes a round trip. The transfer of the others can take 2.2 s.
+            assert monotonic() - started_at < 0.4 + 2.5
+    assert isinstance(receipts.pop(place), ClientError) and {each.replicas for each in receipts} == {1}
+
+
+@pytest.mark.parametrize("sizes", [(2_200_000, 1_100_000), (1_100_000, 2_200_000)], ids=["first", "last"])
+async def test_a_large_job_is_sent_once_beside_an_oversized_one(shell, trivet_sentinels, sizes):
+    events = []
+    async with connect(shell, trivet_sentinels, on_event=events.append) as client:
+        await client.config_set("proto-max-bulk-len", "2mb")
+        queue = shell.WorkQueue(client, "a", replicas=1)
+        await queue.enqueue("first")
+        async with trivet_sentinels.clients_slow(200):
+            events.clear()
+            await together(*(partial(after, n / 1000, queue.enqueue, b"x" * size) for n, size in enumerate(sizes)))
+    assert [each.retries for each in events if isinstance(each, CallEnded) and each.error is None] == [0]
 
 
 @pytest.mark.parametrize("stall_at_s", [0.25, 0.35, 0.5, 0.9])

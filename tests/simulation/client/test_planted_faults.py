@@ -10,10 +10,10 @@ from tests.simulation.client.promises import Run
 from tests.support.shells import Shell
 from trivet_client import NearCache
 from trivet_client.client import BaseClient
-from trivet_client.core import order
+from trivet_client.core import group_commit, order
 from trivet_client.core.batch import Batch
 from trivet_client.core.calls import Call
-from trivet_client.core.group_commit import CommitLink, ConfirmedExchange
+from trivet_client.core.group_commit import ConfirmedExchange
 from trivet_client.core.link import Link
 from trivet_client.core.near_cache import ReplyCache
 from trivet_client.core.nodes import Nodes
@@ -112,17 +112,19 @@ def test_a_failover_undoes_steps_without_confirmation():
 
 
 def test_a_wait_that_confirms_later_writes_is_found(monkeypatch):
-    def confirm_the_queued_too(link, written, wait, confirm=CommitLink._confirm):
-        for exchange in link.queued:
+    def confirm_the_queued_too(written, wait, confirm=group_commit._confirm):
+        for exchange in (each for link in links for each in link.queued):
             if isinstance(exchange, ConfirmedExchange) and wait.replies:
                 exchange.confirmation.reply = wait.replies[0]
-        confirm(link, written, wait)
+        confirm(written, wait)
 
-    def holds_only_unconfirmed(link, exchange, holds=CommitLink.holds):
-        return not exchange.confirmation.reply and holds(link, exchange)
+    def await_only_unconfirmed(exchange, await_confirmation=ConfirmedExchange.await_confirmation):
+        return not exchange.confirmation.reply and await_confirmation(exchange)
 
-    monkeypatch.setattr(CommitLink, "_confirm", confirm_the_queued_too)
-    monkeypatch.setattr(CommitLink, "holds", holds_only_unconfirmed)
+    links, send_in_groups = {}, Link.send_in_groups
+    monkeypatch.setattr(Link, "send_in_groups", lambda link, each: links.setdefault(link) or send_in_groups(link, each))
+    monkeypatch.setattr(group_commit, "_confirm", confirm_the_queued_too)
+    monkeypatch.setattr(ConfirmedExchange, "await_confirmation", await_only_unconfirmed)
     assert_found("a confirmed job is lost", partial(guarantees.a_crowds_confirmed_jobs_last, SHELL), LocalSentinels)
 
 

@@ -116,6 +116,9 @@ class ClientConnection:
             self._move_requests(reads_client)
             self._move_replies()
         except OSError:
+            # A server that refuses a long request sends its reason before the reset, and a real socket keeps that.
+            with contextlib.suppress(OSError):
+                self._move_replies()
             self.close(resets=True)
             return
         is_over = self._tap.is_lost or (self._has_server_ended and not self._tap.holds_replies)
