@@ -658,6 +658,12 @@ class Batch(Job):
     def _credit_waiting(self, now: float) -> None:
         """Count the time in which a blocking command waits for the limit of connections as a part of its timeout."""
         for exchange, (link, (call,)) in self._parts.items():
+            if not link.is_opened and call.is_pause and now - self._round_started_at >= call.block_s:
+                link.withdraw(exchange)
+                call.decision = _RETURN
+                self._parts.clear()
+                self._end_round()
+                return
             if not link.is_opened and call.block_s < math.inf:
                 prefix = exchange.data.removesuffix(call.request)
                 call.shorten_block(now - self._round_started_at)

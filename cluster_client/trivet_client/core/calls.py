@@ -96,6 +96,8 @@ class Call:
     confirmation: Confirmation | None = None
     # A key on another shard would do as well. So the call raises ShardSkipped in place of waiting for its shard.
     has_alternative = False
+    # A blocking command that only shortens a pause. If no connection is free within its timeout, its reply is None.
+    is_pause = False
     attempts = 0
     redirections = 0
     last_cause = ""

@@ -11,6 +11,7 @@ from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.failures import NotReplicated
 from trivet_client.recipes.shared.keys import tagged_key
 from trivet_client.recipes.shared.lock import ACQUIRE, RELEASE, RENEW, LockLost
+from trivet_client.recipes.waiting import Waiter
 from trivet_client.slots import key_slot
 
 _SLOW_ATTEMPTS: Final = 5
@@ -46,7 +47,7 @@ class Lock(BaseLock[FencedLease]):
     remember_s  the server keeps the last token for this long, and after that relies on its clock to give a greater one.
                 It must exceed the difference between the clocks of the servers, and any step back of a clock.
 
-    A release wakes one waiter, but a new caller can come first.
+    A release wakes one waiter, but a new caller can come first. The waiters of one client share one connection.
 
     The watchdog stops when the task or thread that acquired the lease has ended and nothing refers to the lease. The
     thread of a pool does not end with its job, so use a block there.
@@ -98,8 +99,8 @@ class Lock(BaseLock[FencedLease]):
                 return FencedLease(self, owner, step)
         raise LockLost(f"acquiring the lock {self.name!r} takes more than half of its TTL: increase ttl_s")
 
-    async def _wait(self, seconds: float) -> None:
-        await self._for("wait").blpop([self._wake_key], max(seconds, 0.002))
+    def _waiter(self) -> Waiter:
+        return Waiter(self._for("wait"), self._wake_key, leaders=1)
 
     async def _renew(self, lease: Lease) -> float | None:
         # Each attempt extends the key. After the end of the lease, that would only keep other callers out.

@@ -18,10 +18,13 @@ from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared import queue as scripts
 from trivet_client.recipes.shared.failures import is_temporary, repeat_window_ms, unique_id
 from trivet_client.recipes.shared.queue import DeadLetter, Job, QueueCounts, Receipt
+from trivet_client.recipes.waiting import Waiter
 from trivet_client.runtime import checked_callback, sleep
 
 _LOG: Final = logging.getLogger("trivet_client")
 _LOOK_EVERY_S: Final = scripts.LOOK_EVERY_MS / 1000
+# This many idle workers of a client block on the server. A burst of jobs wakes as many in each round trip.
+_BLOCKED_WORKERS: Final = 16
 _MAX_REASON: Final = 1000
 # In the year 2286. A larger number is probably in milliseconds.
 _LATEST_UNIX_S: Final = 10**10
@@ -166,19 +169,21 @@ class WorkQueue(Recipe):
         await self._for("discard").xdel(self._dead, letter.id)
 
     async def _next_job(self, deadline: float, is_stopped: Callable[[], bool]) -> Job | None:
-        waiter = unique_id()
-        while not is_stopped():
-            consumer = unique_id()
-            match await self._take(self._keys, (consumer, self._visibility_ms, self._max_attempts, waiter)):
-                case [job_id, data, attempt, entry_id]:
-                    return Job(job_id.decode(), data, attempt, consumer, entry_id.decode())
-                case [longest_ms]:
-                    wait_s = min(deadline - monotonic(), longest_ms / 1000, self._visibility_ms / 2000)
-                    if wait_s <= 0:
-                        break
-                    # Redis 7.0 rounds down to milliseconds, and 0 would wait for ever.
-                    await self._for("wait").blpop([self._wake], max(wait_s, 0.002))
-        return None
+        name, waiter = unique_id(), Waiter(self._for("wait"), self._wake, _BLOCKED_WORKERS)
+        try:
+            while not is_stopped():
+                consumer = unique_id()
+                match await self._take(self._keys, (consumer, self._visibility_ms, self._max_attempts, name)):
+                    case [job_id, data, attempt, entry_id]:
+                        return Job(job_id.decode(), data, attempt, consumer, entry_id.decode())
+                    case [longest_ms]:
+                        wait_s = min(deadline - monotonic(), longest_ms / 1000, self._visibility_ms / 2000)
+                        if wait_s <= 0:
+                            break
+                        await waiter.wait(wait_s, wait_s)
+            return None
+        finally:
+            waiter.leave()
 
     def _delay_after_ms(self, attempt: int) -> int:
         longest_ms = max(self._max_retry_delay_ms, self._retry_delay_ms)

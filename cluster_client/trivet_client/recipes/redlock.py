@@ -13,7 +13,6 @@ from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.failures import is_temporary
 from trivet_client.recipes.shared.keys import tagged_key
 from trivet_client.recipes.shared.lock import CLAIM, RELEASE, RENEW
-from trivet_client.runtime import sleep
 from trivet_client.tasks import Task, shielded
 
 # Random pauses separate callers that have split the votes.
@@ -63,9 +62,6 @@ class Redlock(BaseLock[Lease]):
         # A server that has not replied may have granted the lock.
         await self._release(owner)
         return random.SystemRandom().uniform(*_PAUSE_S)
-
-    async def _wait(self, seconds: float) -> None:
-        await sleep(seconds)
 
     async def _renew(self, lease: Lease) -> float | None:
         sent_at = monotonic()

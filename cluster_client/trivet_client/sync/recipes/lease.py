@@ -25,6 +25,7 @@ from trivet_client.recipes.shared.failures import is_temporary, unique_id
 from trivet_client.recipes.shared.lock import LockLost, LockTimeout
 from trivet_client.sync.client import BaseClient
 from trivet_client.sync.recipes.base import log_failure
+from trivet_client.sync.recipes.waiting import Pauses
 from trivet_client.sync.runtime import checked_callback
 from trivet_client.sync.tasks import Event, Task, Timer, caller, has_ended, shielded
 
@@ -200,7 +201,7 @@ class BaseLock(ABC, Generic[L]):
     def acquire(self, timeout_s: float | EllipsisType | None = ...) -> L:
         """Wait until the lock is free, and take it. Raises LockTimeout. `timeout_s` replaces that of the lock."""
         timeout_s = self._timeout_s if isinstance(timeout_s, EllipsisType) else checks.timeout("timeout_s", timeout_s)
-        started_at = monotonic()
+        started_at, waiter = monotonic(), self._waiter()
         while True:
             # With one owner for all attempts, the delayed release of one could free the next.
             owner = unique_id()
@@ -208,19 +209,23 @@ class BaseLock(ABC, Generic[L]):
             try:
                 outcome = self._attempt(owner)
                 if not isinstance(outcome, float | int):
+                    waiter.leave()
                     if self._has_watchdog:
                         _Watchdog(outcome)
                     return outcome
                 left_s = started_at + timeout_s + self._outage_s(started_at) - monotonic()
                 if left_s <= 0:
+                    waiter.leave()
                     break
-                self._wait(min(outcome, left_s))
+                waiter.wait(min(outcome, left_s), left_s)
             except ClusterUnavailable:
                 # Nothing has changed. A release would only keep the caller waiting for the same shard.
+                waiter.leave()
                 raise
             except BaseException:
                 if isinstance(outcome, Lease):
                     outcome._is_wanted = False
+                waiter.leave()
                 self._release_shielded(owner)
                 raise
         raise LockTimeout(f"could not acquire the lock {self.name!r} within {timeout_s:g} s")
@@ -273,16 +278,15 @@ class BaseLock(ABC, Generic[L]):
         """Return the time that does not count towards `timeout_s`, because nobody could take or release the lock."""
         return 0.0
 
+    def _waiter(self) -> Pauses:
+        return Pauses()
+
     def _release_shielded(self, owner: bytes) -> None:
         shielded(Task(self._release, owner).done.wait, _CLEAN_UP_S)
 
     @abstractmethod
     def _attempt(self, owner: bytes) -> L | float:
         """Return a lease, or the seconds until the next attempt. After ClusterUnavailable, `owner` holds nothing."""
-
-    @abstractmethod
-    def _wait(self, seconds: float) -> None:
-        """Pause between attempts. It may end early."""
 
     @abstractmethod
     def _renew(self, lease: Lease) -> float | None:

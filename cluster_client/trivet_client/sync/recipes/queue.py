@@ -19,10 +19,13 @@ from trivet_client.sync.client import BaseClient
 from trivet_client.sync.recipes.base import Recipe, log_failure
 from trivet_client.sync.recipes.renewal import Renewal
 from trivet_client.sync.recipes.replication import ReplicatedScript
+from trivet_client.sync.recipes.waiting import Waiter
 from trivet_client.sync.runtime import checked_callback, sleep
 
 _LOG: Final = logging.getLogger("trivet_client")
 _LOOK_EVERY_S: Final = scripts.LOOK_EVERY_MS / 1000
+# This many idle workers of a client block on the server. A burst of jobs wakes as many in each round trip.
+_BLOCKED_WORKERS: Final = 16
 _MAX_REASON: Final = 1000
 # In the year 2286. A larger number is probably in milliseconds.
 _LATEST_UNIX_S: Final = 10**10
@@ -167,19 +170,21 @@ class WorkQueue(Recipe):
         self._for("discard").xdel(self._dead, letter.id)
 
     def _next_job(self, deadline: float, is_stopped: Callable[[], bool]) -> Job | None:
-        waiter = unique_id()
-        while not is_stopped():
-            consumer = unique_id()
-            match self._take(self._keys, (consumer, self._visibility_ms, self._max_attempts, waiter)):
-                case [job_id, data, attempt, entry_id]:
-                    return Job(job_id.decode(), data, attempt, consumer, entry_id.decode())
-                case [longest_ms]:
-                    wait_s = min(deadline - monotonic(), longest_ms / 1000, self._visibility_ms / 2000)
-                    if wait_s <= 0:
-                        break
-                    # Redis 7.0 rounds down to milliseconds, and 0 would wait for ever.
-                    self._for("wait").blpop([self._wake], max(wait_s, 0.002))
-        return None
+        name, waiter = unique_id(), Waiter(self._for("wait"), self._wake, _BLOCKED_WORKERS)
+        try:
+            while not is_stopped():
+                consumer = unique_id()
+                match self._take(self._keys, (consumer, self._visibility_ms, self._max_attempts, name)):
+                    case [job_id, data, attempt, entry_id]:
+                        return Job(job_id.decode(), data, attempt, consumer, entry_id.decode())
+                    case [longest_ms]:
+                        wait_s = min(deadline - monotonic(), longest_ms / 1000, self._visibility_ms / 2000)
+                        if wait_s <= 0:
+                            break
+                        waiter.wait(wait_s, wait_s)
+            return None
+        finally:
+            waiter.leave()
 
     def _delay_after_ms(self, attempt: int) -> int:
         longest_ms = max(self._max_retry_delay_ms, self._retry_delay_ms)

@@ -14,7 +14,6 @@ from trivet_client.recipes.shared.lock import CLAIM, RELEASE, RENEW
 from trivet_client.sync.client import BaseClient
 from trivet_client.sync.recipes.base import repeating_view, step_view, warn
 from trivet_client.sync.recipes.lease import BaseLock, Lease
-from trivet_client.sync.runtime import sleep
 from trivet_client.sync.tasks import Task, shielded
 
 # Random pauses separate callers that have split the votes.
@@ -64,9 +63,6 @@ class Redlock(BaseLock[Lease]):
         # A server that has not replied may have granted the lock.
         self._release(owner)
         return random.SystemRandom().uniform(*_PAUSE_S)
-
-    def _wait(self, seconds: float) -> None:
-        sleep(seconds)
 
     def _renew(self, lease: Lease) -> float | None:
         sent_at = monotonic()

@@ -1,0 +1,137 @@
+"""`max_connections_per_node` holds for all links, and waiters of recipes need few of them."""
+
+from functools import partial
+from time import monotonic
+
+import anyio
+import pytest
+
+from tests.simulation.client.applications import after, connect, lasting, together
+from trivet_client import ClusterUnavailable
+from trivet_client.core.link import Link
+from trivet_client.recipes import LockTimeout, NotReplicated
+
+# Each seed runs another form of the client.
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
+
+
+@pytest.fixture
+def most_links(monkeypatch):
+    """A function that returns the most links that were open at once to one server."""
+
+    def opened(link, real=Link.open):
+        links[:] = [link, *(each for each in links if not each.is_closed)]
+        counts.append(sum(each.address == link.address for each in links))
+        real(link)
+
+    links, counts = [], []
+    monkeypatch.setattr(Link, "open", opened)
+    return lambda: max(counts)
+
+
+def crowd(shell):
+    """The simulation's time grows with the square of its threads."""
+    return 40 if shell.name == "sync" else 200
+
+
+@pytest.mark.parametrize("limit", [2, 4])
+async def test_confirmed_writes_pass_when_blocked_calls_have_come_first(shell, trivet_sentinels, most_links, limit):
+    async def write():
+        await anyio.sleep(1)
+        started_at = monotonic()
+        receipts = await together(*[partial(shell.WorkQueue(client, "a", replicas=1).enqueue, "job")] * 5)
+        assert {each.replicas for each in receipts} == {1} and monotonic() - started_at < 0.1
+        with pytest.raises(NotReplicated):
+            await shell.WorkQueue(client.with_options(retry_timeout_s=1), "a", replicas=2).enqueue("job")
+        await client.rpush("list", *range(5))
+
+    async with connect(shell, trivet_sentinels, max_connections_per_node=limit) as client:
+        await together(write, *[partial(client.blpop, "list")] * 5)
+    assert most_links() == limit
+
+
+async def test_borrowers_make_room_for_subscriptions_and_confirmed_writes(shell, trivet_sentinels, most_links):
+    async with connect(shell, trivet_sentinels, max_connections_per_node=5) as client:
+        await together(*[partial(client.blpop, "list", 0.1)] * 8)
+        async with client.subscribe("news"), shell.Lock(client, "a", replicas=1):
+            await together(*[partial(client.blpop, "list", 0.1)] * 8)
+    assert most_links() == 5
+
+
+async def test_a_subscription_exceeds_the_limit_only_until_a_blocked_call_ends(shell, trivet_server):
+    async def subscribe():
+        await anyio.sleep(1)
+        async with client.subscribe("news"):
+            await client.rpush("list", 1)
+            await anyio.sleep(1)
+            assert (await client.info("clients"))["connected_clients"] == "4"
+        await client.rpush("list", *range(7))
+
+    async with connect(shell, trivet_server, max_connections_per_node=4) as client:
+        await together(subscribe, *[partial(client.blpop, "list")] * 8)
+
+
+@pytest.mark.parametrize("limit", [4, 1024])
+async def test_the_waiters_for_a_lock_share_one_wait(shell, trivet_server, most_links, limit):
+    async def work():
+        async with shell.Lock(client, "a"):
+            await anyio.sleep(0.01)
+
+    async def hold():
+        async with shell.Lock(client, "a", ttl_s=600):
+            await anyio.sleep(5)
+            await client.config_resetstat()
+            await anyio.sleep(10)
+            # One waiter tries again every two seconds.
+            assert int((await client.info("stats"))["total_commands_processed"]) < 80
+
+    async with connect(shell, trivet_server, max_connections_per_node=limit, retry_timeout_s=1) as client:
+        started_at = monotonic()
+        assert set(await together(hold, *[partial(after, 0.1, work)] * crowd(shell))) == {None}
+    assert most_links() <= 3 and monotonic() - started_at < 15.5 + crowd(shell) * 0.02
+
+
+async def test_each_waiter_keeps_its_own_timeout(shell, trivet_server):
+    async def timed(timeout_s):
+        started_at = monotonic()
+        assert isinstance(await after(0, shell.Lock(client, "a").acquire, timeout_s), LockTimeout)
+        return round(monotonic() - started_at)
+
+    async with connect(shell, trivet_server) as client, shell.Lock(client, "a"):
+        assert await together(*(partial(after, n / 100, timed, s) for n, s in enumerate([5, 1, 9, 3]))) == [5, 1, 9, 3]
+
+
+async def test_waiters_do_not_take_turns_to_find_an_outage(shell, trivet_server):
+    async with connect(shell, trivet_server, retry_timeout_s=5) as client:
+        await shell.Lock(client, "a", ttl_s=600, watchdog=False).acquire()
+        outage = partial(after, 1, lasting, trivet_server.clients_cut(), 12)
+        _, *errors = await together(outage, *[partial(after, 0, shell.Lock(client, "a").acquire, 60)] * 10)
+    assert ClusterUnavailable in map(type, errors) and LockTimeout not in map(type, errors)
+
+
+async def test_waiters_for_many_locks_get_no_error_at_the_limit(shell, trivet_server):
+    async def work(name):
+        async with shell.Lock(client, name):
+            pass
+
+    async with connect(shell, trivet_server, max_connections_per_node=2, retry_timeout_s=1) as client:
+        names = list(map(str, range(20)))
+        for name in names:
+            await shell.Lock(client, name, ttl_s=8, watchdog=False).acquire()
+        outcomes = await together(partial(client.blpop, "list", 9), *(partial(after, 0.1, work, n) for n in names))
+    assert set(outcomes) == {None}
+
+
+async def test_idle_workers_share_a_few_waits_and_a_job_wakes_one(shell, trivet_server, most_links):
+    async def feed():
+        await anyio.sleep(2.5)
+        started_at = monotonic()
+        await together(*[partial(queue.enqueue, "job")] * crowd(shell))
+        while (await queue.counts()).waiting:  # noqa: ASYNC110 (nothing signals it)
+            await anyio.sleep(0.01)
+        assert monotonic() - started_at < 0.3
+
+    async with connect(shell, trivet_server) as client:
+        queue = shell.WorkQueue(client, "a")
+        _, *jobs = await together(feed, *[queue.take] * crowd(shell))
+    assert len({job.id for job in jobs}) == crowd(shell) and most_links() < 20
