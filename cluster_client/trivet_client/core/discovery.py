@@ -3,8 +3,8 @@
 A search starts after request(), and regularly to find new replicas. While a shard is not well, the client
 searches twenty times a second at first, and four times a second after five seconds.
 
-A search asks the servers in random order, and suspect ones last. It asks the next one as soon as one has failed, or has
-not answered for STAGGER_S seconds, but still accepts late answers. So a dead server costs a moment, not a timeout.
+A search asks the servers in random order, the user's sentinels before others, and suspect ones last. It asks the next
+one as soon as one has failed, or is STAGGER_S late, but still accepts late answers. So a dead server costs a moment.
 The first answer ends the search, unless it may come from another cluster (see `membership`).
 """
 
@@ -139,8 +139,10 @@ class Discovery:
             # The known nodes may have been well while nobody has asked them.
             self._doubtful_since = math.inf
         # Sort first, so that equal seeds give equal orders: the order of a set differs between processes.
-        self._unasked = sorted(self._source.candidates(self.topology))
+        candidates = self._source.candidates(self.topology)
+        self._unasked = sorted(candidates)
         self._rng.shuffle(self._unasked)
+        self._unasked += sorted(self._source.fallbacks - candidates)
         self._unasked.sort(key=lambda address: address in self.topology.failed or self._nodes.is_suspect(address, now))
         self._ask_next()
 
@@ -182,6 +184,7 @@ class Discovery:
     def _accept(self, answer: Answer) -> None:
         self.is_new_cluster = self._source.membership.is_foreign(answer.membership)
         self.topology, self._epoch, self._source.membership = answer.topology, answer.epoch, answer.membership
+        self._source.fallbacks = answer.fallbacks
         self._older_since = self._doubtful_since = math.inf
         self._end(None)
 

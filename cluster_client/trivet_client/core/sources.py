@@ -40,6 +40,8 @@ class Answer:
     epoch: int = 0
     # Empty outside a cluster.
     membership: Membership = field(factory=Membership)
+    # The sentinels of the group, as far as the server tells.
+    fallbacks: frozenset[Address] = frozenset()
 
 
 # Yields requests for one server, and receives their replies. Raises NoAnswer or AuthenticationError.
@@ -55,6 +57,8 @@ class Source(Protocol):
     options: Options | None
     # That of the latest topology. It is kept here, so that it still holds after a fork or in another event loop.
     membership: Membership
+    # Servers that the user has not named. They are asked last, because the client may be unable to reach them.
+    fallbacks: frozenset[Address] = frozenset()
 
     def candidates(self, known: Topology) -> set[Address]:
         """Return the servers that can answer."""
@@ -63,7 +67,7 @@ class Source(Protocol):
         """Ask one of them. `options` are those of the client."""
 
 
-class FixedSource:
+class FixedSource(Source):
     """A single server, which is always the primary."""
 
     clustered = False
@@ -83,7 +87,7 @@ class FixedSource:
         return Answer(single_shard(address))
 
 
-class ClusterSource:
+class ClusterSource(Source):
     """A cluster. Any of its known nodes or of the user's startup nodes can answer."""
 
     clustered = True
@@ -125,7 +129,7 @@ def _answer(topology: Topology, members: list[Member], options: Options) -> Answ
     return Answer(topology if options.address_remap is None else topology.remapped(options.remap), 0, membership)
 
 
-class SentinelSource:
+class SentinelSource(Source):
     """A group that sentinels watch. A former primary does not redirect, so the client asks often."""
 
     clustered = False
@@ -143,9 +147,8 @@ class SentinelSource:
 
     def question(self, address: Address, options: Options) -> Question:
         """One of the first two requests is enough, if the user lacks the permission for the others."""
-        state, primary, replicas = yield [
-            ("SENTINEL", subcommand, self._name) for subcommand in ("MASTER", "GET-MASTER-ADDR-BY-NAME", "REPLICAS")
-        ]
+        subcommands = "MASTER", "GET-MASTER-ADDR-BY-NAME", "REPLICAS", "SENTINELS"
+        state, primary, replicas, peers = yield [("SENTINEL", subcommand, self._name) for subcommand in subcommands]
         if primary is None:
             raise NoAnswer(f"it does not know {self._name!r}")
         if isinstance(state, ErrorReply) and isinstance(primary, ErrorReply):
@@ -161,20 +164,19 @@ class SentinelSource:
         fields = {} if isinstance(state, ErrorReply) else as_dict(state)
         host, port = (fields[b"ip"], fields[b"port"]) if isinstance(primary, ErrorReply) else primary
         leader = Address(host.decode(), int(port))
-        followers = dict(readable_entries(_replica, [] if isinstance(replicas, ErrorReply) else replicas))
+        followers = dict(readable_entries(_instance, [] if isinstance(replicas, ErrorReply) else replicas))
         followers.pop(leader, None)
         live = sorted(each for each, row in followers.items() if _DOWN_FLAGS.isdisjoint(row[b"flags"].split(b",")))
         # A node without a run ID has not answered since the last failover: it is the former primary.
         cut_off = sorted(each for each, row in followers.items() if each not in live and row.get(b"runid"))
-        if cut_off:
-            (peers,) = yield [("SENTINEL", "SENTINELS", self._name)]
-            is_refused = isinstance(peers, ErrorReply)
-            cut_off = [each for each in cut_off if not is_refused and not _majority_outlasts(followers[each], peers)]
+        is_refused = isinstance(peers, ErrorReply)
+        cut_off = [each for each in cut_off if not is_refused and not _majority_outlasts(followers[each], peers)]
+        others = () if is_refused else readable_entries(lambda entry: options.remap(_instance(entry)[0]), peers)
         topology = single_shard(options.remap(leader), map(options.remap, live), map(options.remap, cut_off))
-        return Answer(topology, int(fields.get(b"config-epoch", 0)))
+        return Answer(topology, int(fields.get(b"config-epoch", 0)), fallbacks=frozenset([address, *others]))
 
 
-def _replica(entry: Reply) -> tuple[Address, dict[bytes, Reply]]:
+def _instance(entry: Reply) -> tuple[Address, dict[bytes, Reply]]:
     row = {b"flags": b"", **as_dict(entry)}
     return Address(row[b"ip"].decode(), int(row[b"port"])), row
 

@@ -33,6 +33,8 @@ class SentinelClient:
     def __init__(self, sentinels: Iterable[AddressLike], **options: Unpack[OptionArguments]) -> None:
         self.sentinels = as_addresses(sentinels)
         self._options = as_options(options)
+        # Each remembers the other sentinels of its group.
+        self._sources: dict[str, SentinelSource] = {}
         self._client_defaults: dict[str, Any] = {"address_remap": self._options.address_remap}
 
     @classmethod
@@ -75,11 +77,13 @@ class SentinelClient:
     ) -> BaseClient[Any]:
         """Return a client for the primary of group `name`. After a failover it uses the new primary."""
         arguments: dict[str, Any] = {**self._client_defaults, **options}
-        return BaseClient(SentinelSource(self.sentinels, name, self._options), as_options(arguments), decode_responses)
+        return BaseClient(self._source(name), as_options(arguments), decode_responses)
+
+    def _source(self, name: str) -> SentinelSource:
+        return self._sources.setdefault(name, SentinelSource(self.sentinels, name, self._options))
 
     def _group(self, name: str) -> Shard:
-        source = SentinelSource(self.sentinels, name, self._options)
-        dispatcher = Dispatcher(source, evolve(self._options, retry_timeout_s=0), random.Random())
+        dispatcher = Dispatcher(self._source(name), evolve(self._options, retry_timeout_s=0), random.Random())
         shell = dispatcher.runtime.open()
         try:
             return dispatcher.refresh().shards[0]
