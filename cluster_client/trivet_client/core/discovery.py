@@ -72,7 +72,7 @@ class Discovery:
         # The pause before the requested search. It is infinite without a request.
         self._pause_s = math.inf
         self._ended_at = -math.inf
-        self._asked_at = 0.0
+        self._asked_at = self._expected_at = 0.0
         self._unasked: list[Address] = []
         self._asked: dict[Exchange, Link] = {}
         self._failures: dict[Address, Exception] = {}
@@ -118,10 +118,10 @@ class Discovery:
     def _next_step_at(self) -> float:
         if self.searches_started > self.searches_ended:
             if self._unasked:
-                return self._asked_at + STAGGER_S
+                return self._expected_at + STAGGER_S
             if self._doubtful and not self._source.membership.ids:
                 # Dead addresses in a URL must not delay the start.
-                return self._asked_at + SUSPECT_AFTER_S
+                return self._expected_at + SUSPECT_AFTER_S
             # The last server has time to connect, and as much to answer.
             lookup_s = max((link.lookup_s for link in self._asked.values()), default=0.0)
             started_at = max(self._asked_at + lookup_s, self._nodes.login.delayed_until)
@@ -149,6 +149,8 @@ class Discovery:
     def _ask_next(self) -> None:
         address = self._unasked.pop(0)
         self._asked_at = self._host.now()
+        round_trips = 1 if self._nodes.is_connected(address) else 3
+        self._expected_at = self._asked_at + round_trips * self._nodes.round_trip_s(address)
         self._continue(address, self._source.question(address, self._options), None)
 
     def _continue(self, address: Address, question: Question, replies: Any) -> None:

@@ -31,7 +31,7 @@ WINDOW: Final = 2000
 # While anything is under way, the core looks at its deadlines this often.
 TICK_S: Final = 0.05
 HEARTBEAT_S: Final = 0.5
-# A reply from another continent comes sooner than this.
+# A server is silent if its reply is this late, beyond its usual round trip.
 _SILENT_AFTER_S: Final = 0.5
 PING: Final = pack_command(("PING",))
 # The usual resolver waits five seconds for a name server, and tries twice.
@@ -150,10 +150,35 @@ class Supplier(Protocol):
     def accepted(self, link: "Link") -> None: ...
 
 
+class RoundTrip:
+    """The time in which a server usually answers, in `usual_s`. It is the shortest of the latest measurements.
+
+    A single long one proves nothing: the command may have been slow, or the application may have read late.
+    """
+
+    def __init__(self, assumed_s: float, longest_s: float) -> None:
+        self.usual_s = assumed_s
+        self._latest_s = deque[float](maxlen=3)
+        self._longest_s = longest_s
+
+    def note(self, seconds: float) -> None:
+        self._latest_s.append(seconds)
+        self.usual_s = min(self._longest_s, *self._latest_s)
+
+
 class Link:
     """A connection from before it opens until it closes. It never reconnects."""
 
-    def __init__(self, host: Host, address: Address, options: Options, login: Supplier, purpose: Purpose) -> None:
+    def __init__(
+        self,
+        host: Host,
+        address: Address,
+        options: Options,
+        login: Supplier,
+        *,
+        purpose: Purpose,
+        round_trip: RoundTrip,
+    ) -> None:
         self.address = address
         self.options = options
         self.purpose = purpose
@@ -208,6 +233,10 @@ class Link:
         self._queued: OrderedDict[Exchange, None] = OrderedDict()
         self._sent: deque[Exchange] = deque()
         self._unanswered = 0
+        self._round_trip = round_trip
+        # The first exchange that has left the idle link, until its first reply.
+        self._timed: Exchange | None = None
+        self._timed_at = 0.0
         # See send_in_groups(). Nothing follows the latest trailer before its reply.
         self._trailer_for: Callable[[Iterable[Exchange]], Exchange | None] | None = None
         self._trailer: Exchange | None = None
@@ -241,8 +270,12 @@ class Link:
         is_connecting = self.is_opened and not self.is_ready and not self._awaits_credentials
         return now - self._progress_at if is_connecting else 0.0
 
+    def late_s(self, now: float) -> float:
+        """Return by how much an answer is later than usual. A step of opening can take three round trips."""
+        return self.overdue_s(now) - self._round_trip.usual_s * (1 if self.is_ready else 3)
+
     def is_silent(self, now: float) -> bool:
-        return self.is_ready and self.overdue_s(now) >= _SILENT_AFTER_S
+        return self.is_ready and self.late_s(now) >= _SILENT_AFTER_S
 
     def open(self) -> None:
         self.is_opened = True
@@ -352,6 +385,8 @@ class Link:
         sent = self._sent
         if not sent:
             self._start_waiting()
+            first = next(iter(queued))
+            self._timed, self._timed_at = None if first.block_s else first, self._progress_at
         self.sent_at = self._progress_at
         parts = []
         size = 0
@@ -408,6 +443,9 @@ class Link:
                 self._unanswered -= exchange.count
                 if exchange.on_end is not None:
                     exchange.on_end(exchange)
+        if (timed := self._timed) is not None and timed.replies:
+            self._timed = None
+            self._round_trip.note(self.heard_at - self._timed_at)
         if self._queued:
             self._host.flush_soon(self)
 

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 from trivet_client.core.abandoned import AbandonedWrites
 from trivet_client.core.handshake import Purpose
-from trivet_client.core.link import HEARTBEAT_S, PING, TICK_S, Exchange, Host, Link
+from trivet_client.core.link import HEARTBEAT_S, PING, TICK_S, Exchange, Host, Link, RoundTrip
 from trivet_client.core.login import Login
 from trivet_client.errors import describe
 from trivet_client.events import ConnectionFailed
@@ -30,7 +30,7 @@ from trivet_client.topology import Topology
 from trivet_wire.addresses import Address
 from trivet_wire.reply_reader import ErrorReply
 
-# If an answer is this late, the server may have failed.
+# If an answer is this much later than usual, the server may have failed.
 SUSPECT_AFTER_S: Final = 0.25
 # A server that has left the topology has this long to answer or redirect its blocked commands.
 _LEAVING_S: Final = 1.0
@@ -72,6 +72,8 @@ class Node:
 
     def __init__(self, address: Address) -> None:
         self.address = address
+        # None before the first link.
+        self.round_trip: RoundTrip | None = None
         self.links: dict[Link, None] = {}
         # By whether they read from a replica. The link for repetitions has the key None.
         self.shared: dict[bool | _Writes | None, Link] = {}
@@ -95,7 +97,7 @@ class Node:
         self.bookmarks = Offer()
 
     def is_slow(self, now: float) -> bool:
-        return any(link.overdue_s(now) >= SUSPECT_AFTER_S for link in self.links)
+        return any(link.late_s(now) >= SUSPECT_AFTER_S for link in self.links)
 
     @property
     def committing(self) -> list[Link]:
@@ -228,6 +230,12 @@ class Nodes:
     def bookmarks_at(self, address: Address) -> Offer:
         return self._node(address).bookmarks
 
+    def round_trip_s(self, address: Address | None = None) -> float:
+        """Return the server's usual round trip. One that was never asked is assumed to be as far as the nearest."""
+        node = None if address is None else self._nodes.get(address)
+        nodes = [node] if node is not None and node.round_trip else self._nodes.values()
+        return min(filter(None, (each.round_trip.usual_s for each in nodes if each.round_trip)), default=0.0)
+
     def is_suspect(self, address: Address, now: float) -> bool:
         """Return whether the server is slow now, or a link to it has just failed."""
         node = self._nodes.get(address)
@@ -318,7 +326,8 @@ class Nodes:
         return self._nodes[address]
 
     def _new_link(self, node: Node, purpose: Purpose = Purpose.PLAIN) -> Link:
-        link = Link(self._host, node.address, self.options, self.login, purpose)
+        round_trip = node.round_trip = node.round_trip or RoundTrip(self.round_trip_s(), self.options.connect_timeout_s)
+        link = Link(self._host, node.address, self.options, self.login, purpose=purpose, round_trip=round_trip)
         link.on_ready = partial(self._link_ready, node)
         link.on_close.append(partial(self._forget, node))
         node.links[link] = None
@@ -407,7 +416,7 @@ class Nodes:
 
     def _needs_heartbeat(self, node: Node, now: float) -> bool:
         is_tracking = self._track is not None and node.is_listed and False in node.shared
-        is_late = any(link.overdue_s(now) >= SUSPECT_AFTER_S for link in (*node.opening, *node.committing))
+        is_late = any(link.late_s(now) >= SUSPECT_AFTER_S for link in (*node.opening, *node.committing))
         return is_tracking or is_late or any(link.is_blocked for link in node.lent)
 
     def _heartbeat_ended(self, node: Node, link: Link, sent_at: float, exchange: Exchange) -> None:
