@@ -15,6 +15,13 @@ from trivet_wire.addresses import Address
 
 # The default buckets are meant for milliseconds.
 _BUCKETS_S: Final = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0)
+# The first word of a script's error can be anything, such as a key. Each value would be a time series of its own.
+_KNOWN_CODES: Final = frozenset(
+    {"ASK", "BUSY", "BUSYGROUP", "BUSYKEY", "CLUSTERDOWN", "CROSSSLOT", "DENIED", "ERR", "EXECABORT", "INPROG"}
+    | {"INVALIDOBJ", "IOERR", "LOADING", "MASTERDOWN", "MISCONF", "MOVED", "NOAUTH", "NOGOODSLAVE", "NOGROUP"}
+    | {"NOHISTORY", "NOMASTERLINK", "NOPERM", "NOPROTO", "NOQUORUM", "NOREPLICAS", "NOSCRIPT", "NOSESSION", "NOSYNC"}
+    | {"NOTBUSY", "OOM", "READONLY", "REDIRECT", "TRYAGAIN", "UNBLOCKED", "UNKILLABLE", "WRONGPASS", "WRONGTYPE"}
+)
 
 
 class Spans:
@@ -52,6 +59,7 @@ class Metrics:
     then  another hook that gets each event too, such as `Spans()`
 
     - `db.client.operation.duration` is a histogram of the calls in seconds, by their operation, server and error.
+      An error code that no server defines, such as a script's own, counts as `_OTHER`.
     - `trivet.client.retries`, `.connection_failures`, `.shard_failures` and `.gaps` count those events.
     - `trivet.client.waiting_calls` and `.unavailable_shards` are gauges. They add up all clients of the process.
     """
@@ -120,7 +128,8 @@ def _attributes(event: CallEnded) -> dict[str, str | int]:
         **_server(event.address),
     }
     if isinstance(event.error, ServerError):
-        attributes["error.type"] = attributes["db.response.status_code"] = event.error.code
+        code = event.error.code if event.error.code in _KNOWN_CODES else "_OTHER"
+        attributes["error.type"] = attributes["db.response.status_code"] = code
     elif event.error is not None:
         attributes["error.type"] = type(event.error).__name__
     return attributes

@@ -12,7 +12,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 from tests.support.client_checks import eventually
 from tests.support.scripted_server import UNKNOWN, scripted
-from trivet_client import CallEnded, ConnectionFailed, Retry, TopologyChanged, WrongTypeError
+from trivet_client import CallEnded, ConnectionFailed, Retry, ServerError, TopologyChanged, WrongTypeError
 from trivet_client.telemetry import Metrics, Spans
 
 pytestmark = pytest.mark.long
@@ -124,3 +124,17 @@ async def test_metrics_follow_an_outage(shell):
     (durations,) = points("db.client.operation.duration")
     assert (durations.count, durations.attributes["db.operation.name"]) == (12, "STRLEN")
     assert sum(isinstance(event, CallEnded) for event in events) == 12
+
+
+async def test_the_error_of_a_script_puts_no_key_into_spans_and_metrics(shell, server):
+    provider, exporter, reader = TracerProvider(), InMemorySpanExporter(), InMemoryMetricReader()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    hook = Metrics(MeterProvider([reader]), then=Spans(provider))
+    async with shell.Client(*server.address, on_event=hook) as client:
+        for key in ("user:1", "ADA"):
+            with pytest.raises(ServerError, match=f"{key} has no credit"):
+                await client.eval("return redis.error_reply(KEYS[1] .. ' has no credit')", 1, key)
+    for span in exporter.get_finished_spans():
+        assert span.attributes["error.type"] == span.attributes["db.response.status_code"] == "_OTHER"
+    recorded = reader.get_metrics_data().to_json()
+    assert "_OTHER" in recorded and "user:1" not in recorded and "ADA" not in recorded
