@@ -77,3 +77,17 @@ def test_no_argument_has_the_position_of_another():
 def test_a_type_error_inside_a_method_is_left_alone():
     with pytest.raises(TypeError, match=r"not NoneType$"):
         Client().pipeline().set(name="a", value=None)
+
+
+async def test_a_script_runs_on_the_client_that_its_caller_names(shell, server):
+    async with (
+        shell.Client(*server.address) as client,
+        shell.Client(*server.address, database=1, decode_responses=True) as other,
+    ):
+        await client.set("a", "first")
+        await other.set("a", "second")
+        script = client.register_script("return redis.call('GET', KEYS[1])")
+        assert [await script(["a"], client=each) for each in (client, other)] == [b"first", "second"]
+        for wrong in (client.pipeline(), client.watch("a"), "text"):
+            with pytest.raises(TypeError, match="run_script"):
+                await script(["a"], client=wrong)

@@ -26,10 +26,15 @@ class Script:
         """The SHA-1 hash of the source, as EVALSHA takes it."""
         return self._sha.decode()
 
-    def __call__(self, keys: Sequence[Key] = (), args: Sequence[Argument] = (), client: None = None) -> Any:
-        """Run the script with `keys` as KEYS and `args` as ARGV, and return its reply. `client` must stay None."""
+    def __call__(self, keys: Sequence[Key] = (), args: Sequence[Argument] = (), client: Any = None) -> Any:
+        """Run the script with `keys` as KEYS and `args` as ARGV, and return its reply.
+
+        It runs on `client`, or else on the client that has registered it. For a pipeline, use its run_script().
+        """
         if client is not None:
-            raise TypeError("a script runs on the client that has registered it: use pipeline.run_script(script, ...)")
+            if not hasattr(client, "register_script") or not isinstance(vars(client).get("_dispatcher"), Dispatcher):
+                raise TypeError("client must be a client of the script's kind; or use pipeline.run_script(script, ...)")
+            return client.register_script(self._source, read_only=self._command == "EVALSHA_RO")(keys, args)
         call = self.make_call(keys, args)
         self._dispatcher.run([call])
         return self._decode(call.reply())
