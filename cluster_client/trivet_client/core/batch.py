@@ -92,6 +92,7 @@ class Batch(Job):
         machine.host.tick_by(now + (TICK_S if timeout_s > 2 * TICK_S else timeout_s / 2))
         if machine.nodes.abandoned.links:
             shares = self._may_share and not any(call.block_s or call.confirmation for call in self._open)
+            shares = shares and not _has_large(self._open)
             writes = machine.nodes.abandoned.before(self._open)
             self._earlier = [each for each in writes if not (shares and machine.nodes.is_shared(each.link))]
         if machine.router.fetched is EMPTY:
@@ -329,9 +330,11 @@ class Batch(Job):
         elif (confirmation := calls[0].confirmation) is not None:
             self._block_s = confirmation.timeout_ms / MS_PER_S
             nodes = self.machine.nodes
-            is_apart = len(calls[0].request) > _LARGE_BYTES and nodes.has_room(address, 1)
+            is_apart = _has_large(calls) and nodes.has_room(address, 1)
             link = self._borrow(address) if is_apart else nodes.committing(address, confirmation.replicas)
             self._submit(link, calls, 0.0, ConfirmedExchange)
+        elif _has_large(calls) and self.machine.nodes.has_room(address, 1):
+            self._submit(self._borrow(address), calls, 0.0)
         elif self.rounds > 1:
             self._submit(self._link_for_repetition(address, calls), calls, 0.0)
         else:
@@ -713,6 +716,10 @@ class Batch(Job):
                 order.give_up(call, f"could not be done {limit}")
         self._stop_waiting()
         self.finish()
+
+
+def _has_large(calls: Sequence[Call]) -> bool:
+    return any(len(call.request) > _LARGE_BYTES for call in calls)
 
 
 def _reject(call: Call, error: Exception) -> None:

@@ -69,9 +69,10 @@ class CachedBatch(Batch):
         now = host.now()
         if cache.entries.get(call.request) is not entry or now >= valid_until:
             return False
+        call.outcome = cache.use(entry)
+        # This comes last, because a heartbeat can replace an idle link, which empties the cache.
         if now - confirmed_at >= _BUSY_HEARTBEAT_S:
             self.machine.nodes.send_heartbeat(entry.link.address, now, _BUSY_HEARTBEAT_S)
-        call.outcome = cache.use(entry)
         return True
 
     def _reserve(self, cache: ReplyCache, call: Call) -> None:

@@ -103,3 +103,15 @@ async def test_a_refused_wait_is_explained(shell, trivet_sentinels):
             await shell.WorkQueue(client, "a", replicas=1).enqueue("job")
         await shell.WorkQueue(client, "a", replicas=0).enqueue("job")
         assert await client.xlen("queue:{a}") == 2
+
+
+@pytest.mark.parametrize("is_step", [False, True])
+async def test_an_oversized_request_without_a_wait_harms_no_other(shell, trivet_server, is_step):
+    async with connect(shell, trivet_server) as client:
+        await client.config_set("proto-max-bulk-len", "1mb")
+        write = shell.WorkQueue(client, "a").enqueue if is_step else partial(client.set, "a")
+        await write("first")
+        async with trivet_server.clients_slow(20):
+            counts = (partial(after, number / 100, client.incr, "n") for number in range(10))
+            error, *counts = await together(partial(after, 0, write, bytes(1_100_000)), *counts)
+    assert isinstance(error, ClientError) and counts == list(range(1, 11))

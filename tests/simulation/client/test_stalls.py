@@ -115,3 +115,13 @@ async def test_a_lost_step_is_not_repeated_when_its_receipt_may_have_expired(she
         async with trivet_server.reply_lost("EVALSHA"), trivet_server.clients_slow(10):
             error, _ = await together(partial(after, 0, counter.incr), partial(stall_later, client, 0.005, 13))
         assert (type(error), await counter.get()) == (ConnectionLost, 2)
+
+
+async def test_a_cached_read_outlasts_the_replacement_of_its_idle_link(shell, trivet_server):
+    async with connect(
+        shell, trivet_server, near_cache=trivet_client.NearCache(), health_check_interval_s=0.3
+    ) as client:
+        await client.set("a", 1)
+        for _ in range(5):
+            assert await client.get("a") == b"1"
+            await anyio.sleep(0.35)
