@@ -272,7 +272,7 @@ class Shell(ABC):
             self._watch(channel)
             self._write(channel)
 
-    def _read(self, channel: Channel, seeks_end: bool = False) -> None:
+    def _read(self, channel: Channel, *, seeks_end: bool = False) -> None:
         """Give the link what has arrived. With `seeks_end`, also find a close that follows the last bytes."""
         link, left_bytes = channel.link, _TURN_BYTES
         while not link.is_closed:

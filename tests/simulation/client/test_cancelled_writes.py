@@ -37,7 +37,8 @@ async def test_a_cancelled_acquisition_leaves_no_lock(shell, trivet_sentinels):
 
 async def in_a_pipeline(client, waits):
     pipeline = client.pipeline()
-    pipeline.mset({f"ballast{number}": data for number, data in enumerate(BALLAST)})
+    for number, data in enumerate(BALLAST):
+        pipeline.set(f"ballast{number}", data)
     pipeline.set("a", "first")
     if waits:
         pipeline.wait(2, 0)

@@ -57,7 +57,8 @@ def test_one_quick_answer_is_enough():
 def test_a_silent_server_costs_a_tenth_of_a_second_and_a_dead_one_nothing(state, times):
     sentinels = Sentinels(state, state, (3, 0))
     assert sentinels.search() == 3
-    assert list(sentinels.asked_at.values()) == pytest.approx(times, abs=0.01)
+    # The tenth follows the round trips of a new connection.
+    assert list(sentinels.asked_at.values()) == pytest.approx(times, abs=0.02)
 
 
 @pytest.mark.parametrize(("delay_s", "port"), [(0.25, 1), (0.5, 2)])
