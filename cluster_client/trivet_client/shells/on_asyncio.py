@@ -5,6 +5,7 @@ import math
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from types import BuiltinFunctionType
 from typing import Final
 
@@ -81,7 +82,7 @@ class AsyncioShell(AsyncShell):
         return self._loop.create_task(run()).cancel
 
     def _watch(self, channel: Channel) -> None:
-        self._watcher.add_reader(channel.fd, self.apply, self._read, channel)
+        self._watcher.add_reader(channel.fd, self.apply, partial(self._read, channel))
 
     def _watch_writable(self, channel: Channel) -> None:
         self._watcher.add_writer(channel.fd, self.apply, self._writable, channel)
