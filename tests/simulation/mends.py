@@ -13,6 +13,7 @@ from trivet_node.cluster import introductions, slot_export
 from trivet_node.cluster.claims import abandoned_slots, dead_claims
 from trivet_node.cluster.claims import successors as claim_successors
 from trivet_node.commands.streams.delivery import Delivery
+from trivet_node.replication.role import Role
 from trivet_node.server import checks, cluster, output
 from trivet_node.server.failover import handover, promotion, recovery
 from trivet_node.server.slot_migration import fencing, imports
@@ -167,6 +168,14 @@ MENDS = {
     ),
     "an empty primary without a cluster": Mend(
         recovery, "save_only_copy", returning(None), "needless loss", ("async", "one primary", "empty disk")
+    ),
+    "a slow copy after a restart": Mend(
+        Role,
+        "reported_link",
+        lambda role: role.link,
+        "needless loss",
+        ("async", "one primary", "sentinels", "empty disk", "slow loads"),
+        ((recovery, "report_handover", returning(None)),),
     ),
     "SENTINEL FAILOVER during FAILOVER": Mend(
         failover,
