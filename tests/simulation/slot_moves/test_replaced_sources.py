@@ -168,6 +168,20 @@ def test_the_target_keeps_its_writes_against_a_successor_that_has_missed_the_mov
     assert system.call(successor, "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
 
 
+def test_a_successor_that_is_cut_off_acknowledges_no_write_to_a_slot_whose_move_it_has_missed(simulate):
+    system = simulate(Deployment(shards=2, mode="async"))
+    (source, successor), (target, _) = system.shards
+    heal = system.world.cut([successor], system.nodes)
+    demand(system, source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.state.myself.id)
+    system.expect(lambda: not source.claims(SLOT), "the move")
+    source.kill()
+    system.expect(lambda: successor.is_primary, "the promotion")
+    assert system.call(successor, "SET", KEY, "doomed") != b"OK"
+    heal()
+    system.wait_until_whole(without={source})
+    assert target.claims(SLOT)
+
+
 def drain_unheard(simulate, ends):
     """Move all slots of a shard, in ranges with these ends and a last one, while its replica is cut off."""
     system = simulate(Deployment(shards=3, mode="async"))

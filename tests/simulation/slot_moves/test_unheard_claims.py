@@ -55,3 +55,56 @@ def test_the_replica_keeps_its_writes_if_it_is_elected_in_the_epoch_of_setslot(s
     system.world.run(3000)
     assert system.call(replica, "GET", KEY) == b"kept"
     assert not target.is_primary
+
+
+@pytest.mark.parametrize("choose", [min, max], ids=["smaller ID", "greater ID"])
+def test_a_replaced_primary_does_not_win_with_the_epoch_of_its_last_import(simulate, choose):
+    """Both claims are unconfirmed, because the only other primary is paused. The IDs must not decide."""
+    system = simulate(Deployment(shards=2, mode="async"))
+    (source, _), shard = system.shards
+    target = choose(shard, key=lambda node: node.state.myself.id)
+    (replica,) = [node for node in shard if node is not target]
+    if not target.is_primary:
+        demand(system, target, "CLUSTER", "FAILOVER")
+        system.expect(lambda: served(target), "the handover")
+        system.wait_until_whole()
+
+    def cut_off(_, reached):
+        if reached == "slot move: the target has announced its claim, which its replicas lack":
+            system.world.cut([target], system.others(target))
+
+    system.world.step_watchers.append(cut_off)
+    system.ask(source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.state.myself.id)
+    system.expect(lambda: served(replica), "the failover")
+    assert replica.state.myself.config_epoch == target.state.myself.config_epoch
+    demand(system, replica, "SET", "a", "kept")
+    for node in system.shards[0]:
+        node.pause()
+    system.expect(lambda: not served(replica), "the successor to miss the majority")
+    # Their messages from before that must not decide.
+    for connection in replica.interface.connections() + target.interface.connections():
+        connection.reset()
+    system.world.network.heal()
+    system.world.run(2500)
+    system.heal()
+    system.wait_until_whole()
+    assert system.call(replica, "GET", "a") == b"kept"
+
+
+def test_a_second_successor_takes_the_slots_of_the_first(simulate):
+    """The first one has missed an import. The second replaces the old primary, which has kept only that slot."""
+    system = simulate(Deployment(shards=2, replicas=2, sentinels=0, mode="async"))
+    (old, first, second), (source, _) = system.shards
+    slot = source.state.myself.slots.bit_length() - 1
+    heal = system.world.cut([first], [old])
+    system.world.cut([first], [second, *system.shards[1]])
+    for node in (old, source):
+        demand(system, node, "CLUSTER", "SETSLOT", slot, "NODE", old.state.myself.id)
+    demand(system, first, "CLUSTER", "FAILOVER", "TAKEOVER", 100)
+    heal()
+    system.expect(lambda: second.state.nodes[old.state.myself.id].slots == 1 << slot, "news of the first failover")
+    demand(system, second, "CLUSTER", "FAILOVER", "TAKEOVER")
+    system.heal()
+    system.wait_until_whole()
+    assert second.claims(slot)
+    assert second.claims(SLOT)
