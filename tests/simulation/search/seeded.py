@@ -60,15 +60,15 @@ class Version:
     until_ms: float = math.inf
 
 
-def run_seed(seed, rounds=3, faults=FAULTS, moves=MOVES):
+def run_seed(seed, rounds=3):
     """Run a seed, and return how often what has happened. Raises AssertionError."""
     with System(seed, SHAPES[seed % len(SHAPES)]) as system:
         system.form()
-        run = _Run(system)
+        run = Run(system)
         try:
             run.begin()
             for _ in range(rounds):
-                run.play_round(run.random.choice(faults), run.random.choice(moves))
+                run.play_round(run.random.choice(FAULTS), run.random.choice(MOVES))
                 run.compare_with_scan()
         except AssertionError as error:
             error.add_note("\n".join(map(str, system.world.timeline[-150:])))
@@ -90,7 +90,7 @@ def search_request(index, query):
     return "FT.SEARCH", index, query, "NOCONTENT", "LIMIT", 0, len(KEYS) * 2, "DIALECT", 2
 
 
-class _Run:
+class Run:
     def __init__(self, system):
         self.system, self.world = system, system.world
         self.random = self.world.random_for("search")
@@ -241,14 +241,14 @@ class _Run:
 
     async def _keep_searching(self):
         while self.is_active:
-            self.system.operator.begin(self._search_once())
+            index, query = self.random.choice(list(CREATE)), self.random.choice(QUERIES)
+            self.system.operator.begin(self.check_search(self.random.choice(self.system.nodes), index, query))
             await self.system.operator.sleep(self.random.uniform(0, 12 if self.operator.running else 150))
             if self.counts["searches"] - self.counts["answered"] - self.counts["failed"] > 8:
                 await self.system.operator.sleep(200)
 
-    async def _search_once(self):
-        index, query = self.random.choice(list(CREATE)), self.random.choice(QUERIES)
-        node, began_ms, versions = self.random.choice(self.system.nodes), self.world.now_ms, self.versions
+    async def check_search(self, node, index, query):
+        began_ms, versions = self.world.now_ms, self.versions
         self.counts["searches"] += 1
         reply = await self.system.operator.call(node, *search_request(index, query), limit_ms=1500)
         if isinstance(reply, ErrorReply):

@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.simulation.search.seeded import run_seed
+from tests.simulation.search.library import Library
+from tests.simulation.search.seeded import SHAPES, Run, run_seed
 from trivet_node.server.search.cluster import answers, plans
 
 pytestmark = pytest.mark.long
@@ -16,16 +17,30 @@ def test_a_search_equals_a_plain_scan(seed):
     assert counts["answered"] > 10
 
 
-def test_a_target_that_hides_no_keys_is_found(monkeypatch):
+@pytest.fixture
+def run(simulate):
+    """A cluster with the indexes and documents of a seed."""
+    run = Run(simulate(SHAPES[0]))
+    run.begin()
+    return run
+
+
+def search_all(run):
+    run.system.operator.complete(run.check_search(run.system.nodes[0], "h", "*"))
+
+
+def test_a_target_that_hides_no_keys_is_found(run, monkeypatch):
+    library = Library(run.system)
+    source, target, _ = library.primaries
+    library.open_slot(source, target)
+    library.migrate(source, target, "h:{b}0", "COPY")
+    search_all(run)
     monkeypatch.setattr(answers, "_keys_of_source", lambda *_: [])
     with pytest.raises(AssertionError, match="counts a document twice"):
-        # Not every seed has a search in the right moment, and a change of the protocols changes which ones do.
-        for seed in range(10):
-            run_seed(seed, faults=["none"], moves=["by_keys"])
+        search_all(run)
 
 
-@pytest.mark.release
-def test_a_coordinator_that_skips_a_missing_shard_is_found(monkeypatch):
+def test_a_coordinator_that_skips_a_missing_shard_is_found(run, monkeypatch):
     ask_owners = plans._ask_owners
 
     def give_up_on_the_rest(state, shard_request, responses):
@@ -34,6 +49,9 @@ def test_a_coordinator_that_skips_a_missing_shard_is_found(monkeypatch):
             responses.wanted = 0
         return obstacle
 
+    search_all(run)
+    run.system.shards[2][0].kill()
+    run.world.run(100)
     monkeypatch.setattr(plans, "_ask_owners", give_up_on_the_rest)
     with pytest.raises(AssertionError, match="is wrong about"):
-        run_seed(1, faults=["failover"], moves=["none"])
+        search_all(run)
