@@ -9,14 +9,34 @@ import attrs
 import pytest
 
 from tests.simulation.checking import check, loaded
-from tests.simulation.operating import run_until_logged
+from tests.simulation.operating import KEY, demand, run_until_logged
+from trivet_deploy.histories.operations import Kind, Operation
 from trivet_deploy.internal.selftest.excuses import Reason
+from trivet_deploy.internal.selftest.load.links import Link
+from trivet_deploy.internal.selftest.load.workloads import WORKLOADS
 from trivet_deploy.internal.selftest.operator import Operator
+from trivet_deploy.internal.selftest.rules import served, watch_rules
+from trivet_deploy.internal.selftest.seeds import faults
+from trivet_deploy.internal.selftest.seeds.heavy_work import is_calm
+from trivet_deploy.internal.selftest.seeds.plan import Fault, Plan
+from trivet_deploy.internal.selftest.seeds.run import run_plan
 from trivet_deploy.internal.selftest.system import Deployment
+from trivet_wire.connection import ErrorReply
 
 pytestmark = pytest.mark.long
 
 VOTING = Deployment(shards=3, sentinels=0, mode="async")
+
+
+def on_step(system, step, action):
+    """Call `action` when a server first reaches a named step."""
+
+    def watch(_, reached):
+        if reached == step:
+            system.world.step_watchers.remove(watch)
+            action()
+
+    system.world.step_watchers.append(watch)
 
 
 def test_a_node_ends_before_it_has_read_its_cluster_state(simulate):
@@ -86,3 +106,168 @@ def test_a_shard_need_not_go_on_with_a_replica_whose_data_have_expired_before_it
     heal()
     assert not load.conditions.can_lead(replica)
     run_until_logged(system, replica, "To accept the loss")
+
+
+def test_a_replica_stops_between_its_saved_claim_and_its_new_role(simulate):
+    """Its next start counts as its promotion."""
+    system = simulate(VOTING)
+    load, (primary, replica) = loaded(system), system.shards[0]
+    on_step(system, "election: a new primary has saved its claim, and has not announced it", replica.kill)
+    system.world.cut([primary], system.servers)
+    system.expect(lambda: not replica.is_up, "the election")
+    replica.start()
+    system.expect(lambda: served(replica), "the new primary to serve")
+    assert Reason.LAG in check(load)
+
+
+def test_a_replica_misses_a_whole_atomic_import_and_is_elected(simulate):
+    """The moved writes are old, but count from their arrival in the shard."""
+    system = simulate(VOTING)
+    load, (primary, replica), (source, _) = loaded(system), *system.shards[:2]
+    load.stop()
+    system.world.cut([primary], [replica])
+    system.world.run(1000)
+    system.call(primary, "CLIENT", "KILL", "TYPE", "replica")
+    system.operator.complete(Operator(system).move_slot(load.slots[1], system.shards[0], is_atomic=True))
+    assert not source.claims(load.slots[1])
+    primary.kill()
+    system.expect(lambda: replica.is_primary, "the failover")
+    assert check(load, primary) == {Reason.LAG}
+
+
+def test_an_emptied_primary_has_one_replica_without_data_and_one_that_is_away(simulate):
+    """Its writes keep their excuse until all replicas follow it, and not only until all run."""
+    system = simulate(Deployment(replicas=2, sentinels=0, mode="async", appendfsync="", settings={"save": ""}))
+    load, (primary, emptied, away) = loaded(system), system.nodes
+    system.world.cut([primary], [away])
+    for node in (primary, emptied):
+        node.kill()
+        node.start()
+    system.world.run(1500)
+    assert Reason.EMPTY_PRIMARY in check(load)
+
+
+def test_the_successor_hands_over_while_the_replaced_primary_is_cut_off(simulate):
+    """For a moment the replaced node is the only primary. Its writes keep their excuse, because nobody follows it."""
+    system = simulate(Deployment(replicas=2, mode="async", has_priorities=True))
+    load, (old, successor, third) = loaded(system, 2000), system.nodes
+    system.world.cut([old], system.servers)
+    system.wait_until_whole(without=frozenset([old]))
+    on_step(system, "FAILOVER: the primary is a replica, and has not promoted the target", third.pause)
+    demand(system, successor, "FAILOVER")
+    system.expect(lambda: not third.is_running, "the handover")
+    system.world.run(200)
+    third.resume()
+    system.world.run(1000)
+    assert Reason.REPLACED in check(load)
+
+
+def test_a_primary_with_older_data_hands_over_before_it_has_served(simulate):
+    """Its restart is judged at the handover, because it never serves."""
+    system = simulate(Deployment(replicas=2, mode="async", appendfsync="", settings={"save": "3600 1"}))
+    load, (primary, older, newer) = loaded(system), system.nodes
+    load.stop()
+    system.world.run(100)
+    for node in (primary, older):
+        demand(system, node, "SAVE")
+    older.kill()
+    load.start()
+    system.world.run(1000)
+    system.world.cut([newer], system.servers)
+    primary.kill()
+    for node in (primary, older):
+        node.start()
+    run_until_logged(system, older, "partial synchronization: the replica continues")
+    demand(system, primary, "FAILOVER")
+    system.expect(lambda: older.is_primary, "the handover")
+    system.wait_until_whole(without=frozenset([newer]))
+    assert Reason.OLDER_PRIMARY in check(load)
+
+
+def test_a_restarted_primary_serves_just_before_the_check(simulate):
+    """The check judges its restart, if the periodic look at the nodes has not done so yet."""
+    system = simulate(Deployment(sentinels=0, mode="async"))
+    load, (primary, replica) = loaded(system, 1500), system.nodes
+    load.stop()
+    system.world.run(10)
+    system.world.cut([primary], [replica])
+    primary.lose_power(loses_all_unsynced=True)
+    primary.start()
+    assert system.world.run_until(lambda: served(primary), 5000, 0.1)
+    load.losses.check([primary])
+    assert Reason.OLDER_PRIMARY in system.excuses.counts()
+
+
+def test_both_sides_of_a_dispute_take_the_same_new_epoch(simulate):
+    """Such an epoch has had no votes, so two claims may share it for a moment."""
+    system = simulate(VOTING)
+    watch_rules(system)
+    (primary, replica), (source, _), _ = system.shards
+    slot = source.state.myself.slots.bit_length() - 1
+    system.world.cut([replica], system.nodes)
+    demand(system, primary, "CLUSTER", "SETSLOT", slot, "IMPORTING", source.state.myself.id)
+    demand(system, primary, "CLUSTER", "SETSLOT", slot, "NODE", primary.state.myself.id)
+    demand(system, replica, "CLUSTER", "FAILOVER", "TAKEOVER")
+    assert replica.state.myself.config_epoch == primary.state.myself.config_epoch
+    system.heal()
+    system.wait_until_whole()
+    assert set(system.excuses.counts()) == {Reason.SHARED_EPOCH}
+
+
+def test_a_system_is_not_whole_while_a_replica_has_a_link_to_the_last_process_of_its_primary(simulate):
+    """Otherwise the check would come before the emptied primary has got its data back."""
+    system = simulate(Deployment(sentinels=0, mode="async"))
+    load, (primary, replica) = loaded(system), system.nodes
+    load.stop()
+    system.world.run(100)
+    primary.lose_power()
+    primary.storage.wipe()
+    load.losses.note_lost_files(primary)
+    system.world.cut([primary], [replica])
+    primary.start()
+    system.world.run(100)
+    assert system.defect() == "a2 has not noticed that its primary has restarted"
+    assert check(load) == set()
+
+
+def test_a_system_is_not_calm_while_the_bytes_of_an_ended_cut_are_under_way(simulate):
+    """They could report a node as failed, which the check of heavy work would blame on the work."""
+    system = simulate(Deployment(sentinels=0, mode="async"))
+    system.expect(lambda: is_calm(system), "calm")
+    heal = system.world.cut([system.operator], system.nodes)
+    system.ask(system.nodes[0], "PING", limit_ms=10_000)
+    system.world.run(3000)
+    heal()
+    assert not is_calm(system)
+    system.expect(lambda: is_calm(system), "calm")
+
+
+def test_a_disk_fails_between_a_write_without_a_reply_and_the_ping_after_it(simulate):
+    """The write has run, so the PING's error must not count as its refusal."""
+    system = simulate(Deployment(replicas=0, sentinels=0, mode="async"))
+    (node,), workload = system.nodes, WORKLOADS["silent"]
+    write = Operation(node.name, Kind.APPEND, KEY, 0, "100000", 0)
+
+    class SlowLink(Link):
+        async def exchange(self, requests, replies):
+            await super().exchange(requests[:-1], 0)
+            await self.machine.sleep(50)
+            return await super().exchange(requests[-1:], replies)
+
+    async def send_write():
+        link = SlowLink(system.operator, node, await system.operator.open_stream(node.address, node.port))
+        try:
+            await workload.run(link, write, "CLIENT REPLY SKIP; APPEND K V,; PING")
+        except (ErrorReply, ConnectionError) as error:
+            return error
+
+    node.storage.write_error = errno.EIO
+    error = system.operator.complete(send_write())
+    assert isinstance(error, ConnectionError)
+    assert "MISCONF" in str(error)
+
+
+def test_a_partition_is_declined_if_there_is_only_one_other_machine():
+    shape = Deployment(replicas=0, sentinels=0, mode="async")
+    outcome = run_plan(Plan(0, shape, ["log"], (Fault(faults.partition, 0),), 500, 0, duration_ms=100))
+    assert (outcome.failure, outcome.declined) == ("", {"partition": 1})

@@ -500,8 +500,11 @@ def _has_handed_over(node: SimulatedNode) -> bool:
 
 
 def _follows(replica: SimulatedNode, primary: SimulatedNode) -> bool:
+    """A replica that is cut off can still have a link to an earlier process of its primary."""
     link = replica.server.role.link if replica.is_ready else None
-    return link is not None and link.host == primary.address and link.client is not None
+    if link is None or link.host != primary.address or link.client is None:
+        return False
+    return replica.server.replication.history.id == primary.server.replication.history.id
 
 
 def _start_ms(write: Operation) -> float:
