@@ -132,7 +132,8 @@ def test_a_primary_that_has_written_since_its_copy_takes_no_later_one(simulate):
     assert "replaced_file" in system.info(current)
 
 
-def test_the_data_of_an_earlier_primary_give_way_to_those_of_the_emptied_one(simulate):
+@pytest.mark.parametrize("can_copy", [True, False])
+def test_the_data_of_an_earlier_primary_never_replace_those_of_the_emptied_one(simulate, can_copy):
     system = simulate(attrs.evolve(UNWATCHED, replicas=2))
     earlier, primary, replica = system.nodes
     fill(system, earlier)
@@ -149,6 +150,8 @@ def test_the_data_of_an_earlier_primary_give_way_to_those_of_the_emptied_one(sim
     order = (("CLIENT", "SETNAME", "sentinel-0123abcd-cmd"), ("REPLICAOF", primary.address, primary.port))
     assert pipeline(system, earlier, *order) == [b"OK"] * 2
     assert counts(system) == [KEYS, KEYS, 2 * KEYS]
+    if not can_copy:
+        demand(system, replica, "ACL", "SETUSER", "default", "-psync")
     heal()
-    system.world.run(4000)
-    assert sizes(system, system.nodes) == [2 * KEYS] * 3
+    system.world.run(OLD_MS)
+    assert counts(system) == [2 * KEYS if can_copy else KEYS] * 2 + [2 * KEYS]

@@ -72,7 +72,17 @@ def test_the_sentinels_let_a_replica_take_over_and_no_write_is_lost(simulate, sh
     began_ms, counters = system.world.now_ms, counting(system)
     primary = check_nothing_is_lost(system, counters)
     assert promoted_at(former) == []
-    assert promoted_at(primary)[0] - began_ms < 3000, "clients do not wait for the copy"
+    assert 1000 < promoted_at(primary)[0] - began_ms < 3000, "clients wait as after each restart, not for the copy"
+
+
+def test_the_sentinels_may_prefer_another_replica_with_the_same_data(simulate):
+    system = prepared(simulate, attrs.evolve(SNAPSHOTS, replicas=2))
+    former, *replicas = system.nodes
+    restart_with_slow_copy(system)
+    (other,) = [node for node in replicas if node.address not in system.info(former)["recovery_source"]]
+    demand(system, other, "CONFIG", "SET", "replica-priority", 1)
+    assert check_nothing_is_lost(system, counting(system)) is other
+    assert logged_at(former, STEPS_DOWN)
 
 
 def test_a_read_gets_no_old_data_while_the_primary_steps_down(simulate):

@@ -1,38 +1,27 @@
-"""Each rule that refuses a replica has a case here, in which the log names it. The INFO is that of Redis."""
+"""Each rule that refuses a replica has a case here, in which the log names it."""
 
 from pathlib import Path
 
 import pytest
 
-from tests.support.sentinel_harness import PRIMARY, REPLICA, SentinelHarness
-from trivet_sentinel.machine import copies, selection
-from trivet_sentinel.machine.events import LinkLost, LogLine
+from tests.support.sentinel_harness import PRIMARY, REPLICA, SECOND_REPLICA, SentinelHarness
+from tests.support.watched_pair import (
+    EARLIER,
+    HISTORY,
+    OF_PRIMARY,
+    OF_REPLICA,
+    OTHER,
+    RESTARTED,
+    UNLINKED,
+    is_selected,
+    lose_primary,
+    watching,
+)
+from trivet_sentinel.machine import copies, groups, selection
+from trivet_sentinel.machine.events import LogLine
 from trivet_wire.connection import ErrorReply
 from trivet_wire.promotion import Copy
 
-HISTORY, EARLIER, OTHER = "1" * 40, "2" * 40, "3" * 40
-OF_PRIMARY = {
-    "run_id": "p",
-    "role": "master",
-    "aof_enabled": "1",
-    "master_replid": HISTORY,
-    "master_replid2": EARLIER,
-    "master_repl_offset": "100",
-    "second_repl_offset": "51",
-    "connected_slaves": "1",
-    "slave0": f"ip={REPLICA.host},port=6379,state=online,offset=100,lag=0",
-}
-OF_REPLICA = {
-    "run_id": "r",
-    "role": "slave",
-    "master_host": PRIMARY.host,
-    "master_port": "6379",
-    "master_link_status": "up",
-    "master_replid": HISTORY,
-    "slave_repl_offset": "100",
-}
-UNLINKED = {"master_link_status": "down", "master_link_down_since_seconds": "1"}
-RESTARTED = {**UNLINKED, "run_id": "next", "master_link_down_since_seconds": "-1"}
 # What the replica's INFO says in addition, from some seconds before the primary fails.
 CASES = {
     "first-copy": {**RESTARTED, "slave_repl_offset": "1"},
@@ -46,27 +35,9 @@ CASES = {
 }
 
 
-def watching(of_replica, of_primary=OF_PRIMARY):
-    harness = SentinelHarness(quorum=1)
-    harness.info = {PRIMARY.host: of_primary, REPLICA.host: OF_REPLICA}
-    harness.run(2000)
-    harness.info[REPLICA.host] = {**OF_REPLICA, **of_replica}
-    return harness
-
-
-def lose_primary(harness):
-    harness.dead.add(PRIMARY.host)
-    harness.step(LinkLost(harness.group.primary.link.id, "reset"))
-    harness.run(2000)
-
-
 def named_rules(harness):
     lines = [effect.text for effect in harness.effects if isinstance(effect, LogLine)]
     return {line.rpartition("(rule ")[2][:-1] for line in lines if line.startswith(f"Replica {REPLICA} of 'm' ")}
-
-
-def is_selected(harness):
-    return harness.event_count("+selected-slave") > 0
 
 
 def test_a_replica_to_which_no_refusal_applies_is_promoted():
@@ -120,6 +91,39 @@ def test_the_target_of_failover_is_current_although_no_info_has_shown_it_as_a_re
     harness.run(1000)
     lose_primary(harness)
     assert is_selected(harness) is (earlier_id == HISTORY)
+
+
+@pytest.mark.parametrize("role", ["slave", "master"])
+def test_without_the_primarys_replication_id_only_those_of_replicas_stand_for_it(role):
+    """The node that the table judges has been promoted, so its latest ID is its own."""
+    harness = watching({"role": "master", "master_replid": OTHER, "master_replid2": EARLIER})
+    second = groups.add_replica(harness.sentinel, harness.group, SECOND_REPLICA)
+    harness.run(11_000, step_ms=200)
+    harness.group.history_id = ""
+    second.role, second.history_ids = role, (HISTORY,)
+    found = copies.deciding_rule(harness.sentinel, harness.group, harness.group.replicas[REPLICA])
+    assert (found.name == "earlier-primary") is (role == "slave")
+
+
+@pytest.mark.parametrize("cluster", ["", "c"])
+def test_a_primary_that_has_returned_as_an_empty_replica_brings_no_data_back_outside_a_cluster(cluster):
+    harness = watching({})
+    harness.info[PRIMARY.host] = {**OF_REPLICA, **CASES["first-copy"], "aof_enabled": "1"}
+    harness.run(1000)
+    harness.group.cluster = cluster
+    assert copies.primary_has_files(harness.group) is bool(cluster)
+
+
+def test_the_primary_counts_as_down_a_second_after_it_follows_its_successor():
+    """In that time, the leader of a SENTINEL FAILOVER announces its own handover."""
+    harness = watching({"role": "master", "last_switch": "failover"})
+    harness.info[PRIMARY.host] = {**OF_REPLICA, "run_id": "p", "master_host": REPLICA.host, "last_switch": "failover"}
+    while harness.group.primary.role != "slave":
+        harness.run(50)
+    harness.run(900)
+    assert harness.event_count("+sdown master") == 0
+    harness.run(1200)
+    assert harness.event_count("+sdown master") == 1
 
 
 def test_the_wait_names_the_command_that_accepts_the_loss():

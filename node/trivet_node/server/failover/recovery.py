@@ -203,7 +203,7 @@ def take_newer_data(server: Server, offer: Offer, is_torn: bool) -> bool:
         return True
     if recovery.state != WAITS_FOR_REPLICAS or offer.port == 0 or server.role.is_replica:
         return False
-    if server.replication.is_empty_since_start() and not recovery.torn_id:
+    if server.replication.is_empty_since_start():
         # There is no history to continue. save_only_copy() decides.
         return False
     recovery.offers.pop(offer.name(), None)

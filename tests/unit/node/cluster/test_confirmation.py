@@ -5,7 +5,7 @@ import pytest
 from tests.support.cluster_machines import NODE_TIMEOUT_MS, MachineCluster, MachineNode, cluster_options
 from trivet_node.cluster import messages
 from trivet_node.cluster.administration import apply_options
-from trivet_node.cluster.effects import Received
+from trivet_node.cluster.effects import Received, Tick
 from trivet_node.cluster.nodes import FAIL
 from trivet_node.cluster.slot_migration import ask_about_claim
 
@@ -203,3 +203,57 @@ def test_between_rounds_a_primary_that_may_have_to_defend_a_slot_hears_its_repli
     for _ in range(100):
         cluster.run(10)
         assert cluster.now_ms - cluster.view(primary, replica).answered_ping_ms <= 200
+
+
+def promoted_by_sentinels(cluster: MachineCluster, unreachable: list[MachineNode]) -> MachineNode:
+    old, new = cluster.nodes[0], cluster.nodes[len(cluster.nodes) // 2]
+    old.crash()
+    for node in unreachable:
+        cluster.cut(new, node)
+    cluster.take_over(new, epoch=100)
+    return new
+
+
+@pytest.mark.parametrize(("unreachable", "may_write"), [(0, True), (2, True), (3, False)])
+def test_a_replica_that_sentinels_promote_writes_once_most_primaries_have_heard_it(unreachable, may_write) -> None:
+    cluster = MachineCluster(5, 1)
+    cluster.delays_ms = (10, 10)
+    new = promoted_by_sentinels(cluster, cluster.nodes[1 : 1 + unreachable])
+    assert not new.write()
+    cluster.run(300)
+    assert new.write() is may_write
+    cluster.heal()
+    cluster.run_until(new.write, 100)
+
+
+def test_a_promoted_replica_that_nobody_hears_asks_in_rounds_over_the_links_of_the_others() -> None:
+    """A firewall can stop only the connections that it opens itself."""
+    cluster = MachineCluster(3, 1)
+    new = promoted_by_sentinels(cluster, cluster.nodes[1:3])
+    for voter in cluster.nodes[1:3]:
+        cluster.view(new, voter).link_is_up = False
+    for _ in range(25):
+        cluster.run(10)
+        new.handle_event(Tick())
+    assert requests(new) == 2 * 3
+
+
+def test_a_primary_that_has_just_taken_over_waits_for_the_former_one_as_for_a_replica() -> None:
+    """It has not heard yet that the former primary follows it, and that node may have taken the slots back."""
+    cluster = MachineCluster(3, 1)
+    old, new = cluster.nodes[0], cluster.nodes[3]
+    old.pause()
+    cluster.take_over(new)
+    cluster.run(50)
+    new.command(ask_about_claim)
+    assert cluster.run_until(new.write, 5000) >= 500
+
+
+def test_the_end_of_the_wait_for_a_silent_replica_outdates_only_earlier_answers() -> None:
+    """Until then, the primary does not ask the voters again while their answers last."""
+    cluster = MachineCluster(3, 1)
+    primary, replica = cluster.nodes[0], cluster.nodes[3]
+    replica.pause()
+    primary.command(ask_about_claim)
+    cluster.run(NODE_TIMEOUT_MS // 4)
+    assert (confirmations(primary), primary.write()) == (4, False)
