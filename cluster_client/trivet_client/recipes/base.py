@@ -24,7 +24,16 @@ _WARN_EVERY_S: Final = 60.0
 _WARNED_AT: Final[WeakKeyDictionary[object, dict[str, float]]] = WeakKeyDictionary()
 
 
-class Recipe:
+class Stepping:
+    """The base of all that sends named steps through one client."""
+
+    _client: BaseClient[bytes]
+
+    def _for(self, step: str) -> BaseClient[bytes]:
+        return step_view(self._client, self, step)
+
+
+class Recipe(Stepping):
     """A named object on the servers. Each step that it sends through `_client` must be safe to run twice."""
 
     def __init__(self, client: BaseClient[Any], kind: str, name: str | bytes) -> None:
@@ -36,9 +45,6 @@ class Recipe:
     def _key(self, *parts: Argument) -> bytes:
         """Return `kind:{name:parts}`. The parts choose the slot. Append suffixes for more keys in that slot."""
         return tagged_key(self._kind, self._name, *parts)
-
-    def _for(self, step: str) -> BaseClient[bytes]:
-        return step_view(self._client, self, step)
 
 
 def step_view(client: C, recipe: object, step: str) -> C:

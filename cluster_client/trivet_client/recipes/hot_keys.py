@@ -2,9 +2,9 @@
 
 import json
 import random
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any
+from typing import Any, TypeVar
 
 from trivet_client.arguments import Argument
 from trivet_client.client import BaseClient
@@ -16,6 +16,8 @@ from trivet_client.recipes.shared import checks, hot_keys
 from trivet_client.recipes.shared.serializers import Serializer, checked_serializer
 from trivet_client.slots import key_slot
 from trivet_client.topology import EMPTY
+
+T = TypeVar("T")
 
 
 class CopiedValue(OnceRecipe):
@@ -53,15 +55,13 @@ class CopiedValue(OnceRecipe):
 
     async def get(self, default: Any = None) -> Any:
         """Return the value, or `default` if there is none."""
-        keys = await self.keys()
-        while True:
-            key, has_alternative = _choose(self._client, keys)
+
+        async def read(key: bytes, has_alternative: bool) -> tuple[bytes, Any]:
             call = self._reader.calls.call(("HMGET", key, "version", "value"))
             call.has_alternative = has_alternative
-            with suppress(ShardSkipped):
-                version, data = await self._reader.reply(call)
-                break
-            keys.remove(key)
+            return key, await self._reader.reply(call)
+
+        key, (version, data) = await _on_a_working_shard(self._client, await self.keys(), read)
         if version is None:
             *stamp, data = await self._read_original([self._key()], [self._copy_ttl_ms])
             # If this fails, the next reader tries again.
@@ -123,13 +123,11 @@ class ShardedCounter(OnceRecipe):
     async def incr(self, amount: int = 1) -> None:
         """Add `amount`, which can be negative, to a random part on a working shard."""
         checks.count("amount", amount, -(2**63), 2**63 - 1)
-        keys = list(self.keys)
-        while True:
-            key, has_alternative = _choose(self._client, keys)
-            with suppress(ShardSkipped):
-                await self._once("incr", hot_keys.INCREMENT, key, amount, has_alternative=has_alternative)
-                return
-            keys.remove(key)
+
+        async def add(key: bytes, has_alternative: bool) -> None:
+            await self._once("incr", hot_keys.INCREMENT, key, amount, has_alternative=has_alternative)
+
+        await _on_a_working_shard(self._client, list(self.keys), add)
 
     async def get(self) -> int:
         """Return the sum. It may or may not include increments that run at the same time."""
@@ -141,11 +139,17 @@ class ShardedCounter(OnceRecipe):
             await self._once("reset", hot_keys.RESET, key)
 
 
-def _choose(client: BaseClient[Any], keys: Sequence[bytes]) -> tuple[bytes, bool]:
-    """Return one of the keys, on a working shard if possible, and whether another one could do as well."""
+async def _on_a_working_shard(
+    client: BaseClient[Any], keys: list[bytes], step: Callable[[bytes, bool], Awaitable[T]]
+) -> T:
+    """Run the step with one of the keys, and tell it whether another one could do as well. This uses `keys` up."""
     shell = client._dispatcher.runtime.shell()
     shards = shell.machine.shards
-    working = keys
-    if shards.troubled:
-        working = shell.apply(lambda: [key for key in keys if shards.is_working(shards.primary_at(key_slot(key)))])
-    return random.choice(working or keys), len(working) > 1
+    while True:
+        working = keys
+        if shards.troubled:
+            working = shell.apply(lambda: [key for key in keys if shards.is_working(shards.primary_at(key_slot(key)))])
+        key = random.choice(working or keys)
+        with suppress(ShardSkipped):
+            return await step(key, len(working) > 1)
+        keys.remove(key)

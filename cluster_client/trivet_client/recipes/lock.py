@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from trivet_client.client import BaseClient
 from trivet_client.errors import ConnectionLost
-from trivet_client.recipes.base import repeating_view, step_view
+from trivet_client.recipes.base import Stepping, repeating_view
 from trivet_client.recipes.lease import BaseLock, Lease
 from trivet_client.recipes.replication import Confirmed, ReplicatedScript
 from trivet_client.recipes.shared import checks
@@ -31,7 +31,7 @@ class FencedLease(Lease):
             self._least_replicas = step.replicas
 
 
-class Lock(BaseLock[FencedLease]):
+class Lock(BaseLock[FencedLease], Stepping):
     """A lock on one shard, whose holders get fencing tokens. It is not reentrant.
 
     `async with lock as lease:` gives a `FencedLease`. The start of the block can raise LockTimeout, and its end
@@ -79,9 +79,6 @@ class Lock(BaseLock[FencedLease]):
     async def locked(self) -> bool:
         """Return whether anyone holds the lock."""
         return bool(await self._for("locked").exists(self._key))
-
-    def _for(self, step: str) -> BaseClient[bytes]:
-        return step_view(self._client, self, step)
 
     def _outage_s(self, since: float) -> float:
         shell = self._client._dispatcher.runtime.shell()

@@ -3,9 +3,9 @@
 
 import json
 import random
-from collections.abc import Sequence
+from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from typing import Any, TypeVar
 
 from trivet_client.arguments import Argument
 from trivet_client.core.batch import ShardSkipped
@@ -17,6 +17,8 @@ from trivet_client.sync.client import BaseClient
 from trivet_client.sync.recipes.base import step_view
 from trivet_client.sync.recipes.once import OnceRecipe
 from trivet_client.topology import EMPTY
+
+T = TypeVar("T")
 
 
 class CopiedValue(OnceRecipe):
@@ -54,15 +56,13 @@ class CopiedValue(OnceRecipe):
 
     def get(self, default: Any = None) -> Any:
         """Return the value, or `default` if there is none."""
-        keys = self.keys()
-        while True:
-            key, has_alternative = _choose(self._client, keys)
+
+        def read(key: bytes, has_alternative: bool) -> tuple[bytes, Any]:
             call = self._reader.calls.call(("HMGET", key, "version", "value"))
             call.has_alternative = has_alternative
-            with suppress(ShardSkipped):
-                version, data = self._reader.reply(call)
-                break
-            keys.remove(key)
+            return key, self._reader.reply(call)
+
+        key, (version, data) = _on_a_working_shard(self._client, self.keys(), read)
         if version is None:
             *stamp, data = self._read_original([self._key()], [self._copy_ttl_ms])
             # If this fails, the next reader tries again.
@@ -124,13 +124,11 @@ class ShardedCounter(OnceRecipe):
     def incr(self, amount: int = 1) -> None:
         """Add `amount`, which can be negative, to a random part on a working shard."""
         checks.count("amount", amount, -(2**63), 2**63 - 1)
-        keys = list(self.keys)
-        while True:
-            key, has_alternative = _choose(self._client, keys)
-            with suppress(ShardSkipped):
-                self._once("incr", hot_keys.INCREMENT, key, amount, has_alternative=has_alternative)
-                return
-            keys.remove(key)
+
+        def add(key: bytes, has_alternative: bool) -> None:
+            self._once("incr", hot_keys.INCREMENT, key, amount, has_alternative=has_alternative)
+
+        _on_a_working_shard(self._client, list(self.keys), add)
 
     def get(self) -> int:
         """Return the sum. It may or may not include increments that run at the same time."""
@@ -142,11 +140,15 @@ class ShardedCounter(OnceRecipe):
             self._once("reset", hot_keys.RESET, key)
 
 
-def _choose(client: BaseClient[Any], keys: Sequence[bytes]) -> tuple[bytes, bool]:
-    """Return one of the keys, on a working shard if possible, and whether another one could do as well."""
+def _on_a_working_shard(client: BaseClient[Any], keys: list[bytes], step: Callable[[bytes, bool], T]) -> T:
+    """Run the step with one of the keys, and tell it whether another one could do as well. This uses `keys` up."""
     shell = client._dispatcher.runtime.shell()
     shards = shell.machine.shards
-    working = keys
-    if shards.troubled:
-        working = shell.apply(lambda: [key for key in keys if shards.is_working(shards.primary_at(key_slot(key)))])
-    return random.choice(working or keys), len(working) > 1
+    while True:
+        working = keys
+        if shards.troubled:
+            working = shell.apply(lambda: [key for key in keys if shards.is_working(shards.primary_at(key_slot(key)))])
+        key = random.choice(working or keys)
+        with suppress(ShardSkipped):
+            return step(key, len(working) > 1)
+        keys.remove(key)

@@ -10,7 +10,7 @@ from trivet_client.recipes.shared.keys import tagged_key
 from trivet_client.recipes.shared.lock import ACQUIRE, RELEASE, RENEW, LockLost
 from trivet_client.slots import key_slot
 from trivet_client.sync.client import BaseClient
-from trivet_client.sync.recipes.base import repeating_view, step_view
+from trivet_client.sync.recipes.base import Stepping, repeating_view
 from trivet_client.sync.recipes.lease import BaseLock, Lease
 from trivet_client.sync.recipes.replication import Confirmed, ReplicatedScript
 from trivet_client.sync.recipes.waiting import Waiter
@@ -32,7 +32,7 @@ class FencedLease(Lease):
             self._least_replicas = step.replicas
 
 
-class Lock(BaseLock[FencedLease]):
+class Lock(BaseLock[FencedLease], Stepping):
     """A lock on one shard, whose holders get fencing tokens. It is not reentrant.
 
     `with lock as lease:` gives a `FencedLease`. The start of the block can raise LockTimeout, and its end
@@ -80,9 +80,6 @@ class Lock(BaseLock[FencedLease]):
     def locked(self) -> bool:
         """Return whether anyone holds the lock."""
         return bool(self._for("locked").exists(self._key))
-
-    def _for(self, step: str) -> BaseClient[bytes]:
-        return step_view(self._client, self, step)
 
     def _outage_s(self, since: float) -> float:
         shell = self._client._dispatcher.runtime.shell()
