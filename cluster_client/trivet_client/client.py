@@ -85,7 +85,7 @@ class BaseClient(BroadcastCommands[V], AcrossSlots[V], Scans[V], Cursors[V]):
                 call = self._dispatcher.calls.call(("COMMAND", "COUNT") if self.options.protocol == 3 else ("PING",))
                 await shell.run(Batch([call], self.options))
                 # Any reply after the handshake will do.
-                if not (isinstance(call.outcome, ServerError) and call.link is not None and call.link.is_ready):
+                if not (isinstance(call.outcome, ServerError) and call.link is not None and call.link.was_ready):
                     call.reply()
         except BaseException:
             await self.__aexit__(None, None, None)

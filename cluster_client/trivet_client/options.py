@@ -153,7 +153,8 @@ class Options:
     fail_fast_after_s         with `fail_fast`, only one call waits for a shard for its whole `retry_timeout_s`. The
                               others have waited in vain after this time.
     max_waiting_calls         the most calls that wait for one shard while it is suspect or down. A pipeline counts as
-                              one. Further calls raise ClusterUnavailable at once.
+                              one. Further calls raise ClusterUnavailable at once, except the releases, renewals and
+                              acknowledgements of recipes.
     connect_timeout_s         the time to connect to a node, and again for each step of the login. The lookup of a host
                               name can take 15 seconds more.
     response_timeout_s        a connection counts as broken if the server is silent for this long while a reply is

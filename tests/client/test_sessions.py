@@ -6,8 +6,9 @@ import pytest
 from tests.support.client_checks import eventually
 from tests.support.scripted_server import UNKNOWN, scripted
 from trivet_client import ClusterUnavailable, ConnectionLost
-from trivet_client.core.batch import Batch
+from trivet_client.core import outcomes
 from trivet_client.core.link import WINDOW
+from trivet_client.core.router import retry_later
 from trivet_client.core.sessions import opening, receipts
 
 pytestmark = pytest.mark.long
@@ -170,14 +171,14 @@ async def a_write_without_a_receipt_is_not_repeated(shell):
     return results == [ConnectionLost] * 5
 
 
-def repeat_dropped(batch, call, cause):
-    batch._refuse([call], cause)
+def repeat_dropped(call, cause):
+    call.decision = retry_later(call, cause)
 
 
 RULES = {
     "C2": (a_write_waits_for_its_session, opening, "_refuse_waiting", lambda *_: None),
     "C8": (an_administrative_command_stays_lost, receipts, "_can_act_unrecorded", lambda _: False),
-    "C9": (a_write_without_a_receipt_is_not_repeated, Batch, "_handle_dropped", repeat_dropped),
+    "C9": (a_write_without_a_receipt_is_not_repeated, outcomes, "_handle_dropped", repeat_dropped),
 }
 
 

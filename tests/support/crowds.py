@@ -193,11 +193,11 @@ def count_costs(monkeypatch):
         real(link)
 
     def write(shell, channel, real=ClientShell._write):
-        counts["requests"] -= channel.link._unanswered
+        counts["requests"] -= channel.link._window.unanswered
         real(shell, channel)
-        counts["requests"] += channel.link._unanswered
+        counts["requests"] += channel.link._window.unanswered
 
     counts, links = Counter(), []
     monkeypatch.setattr(Link, "open", opened)
     monkeypatch.setattr(ClientShell, "_write", write)
-    return lambda: counts + Counter(connections=sum(link.is_ready for link in links))
+    return lambda: counts + Counter(connections=sum(link.was_ready for link in links))

@@ -7,8 +7,8 @@ import random
 
 import hiredis
 
+from trivet_client.core.deadline import Stalls
 from trivet_client.core.machine import Machine
-from trivet_client.core.stalls import Stalls
 
 # The longest delay of bytes in one direction.
 DELAY_S = 0.002

@@ -8,7 +8,7 @@ the same process, or any primary if both use synchronous replication. Otherwise 
 watcher has read, or a message that the subscriber has not got yet, and the new primary would report that all is well.
 
 A link keeps its latest bookmark in `link.Bookmarks`. This module asks for bookmarks, and for missed messages.
-`watch` continues a watch, `feeds` the subscriptions, and `batch` a blocked XREAD.
+`watch` continues a watch, `feeds` the subscriptions, and `flight` a blocked XREAD.
 """
 
 from collections.abc import Callable, Iterable
@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final, Generic, TypeVar
 
 from trivet_client.arguments import pack_command
-from trivet_client.core.calls import RETRY_CODES
+from trivet_client.core.calls import RETRY_CODES, Call
 from trivet_client.core.link import Bookmarks, Exchange, Link
 from trivet_client.core.machine import Machine
 from trivet_client.options import Options
@@ -36,23 +36,29 @@ _ANSWER_VALID_S: Final = 1.0
 _UNANSWERED_MAX: Final = 5
 
 
-def ask_for_watch(machine: Machine, link: Link, options: Options) -> Bookmarks | None:
+def can_continue_watch(watch: Call, options: Options) -> bool:
+    """While a slot moves, the stream of neither node has all changes of its keys."""
+    return options.retry_lost == "auto" and bool(options.retry_timeout_s) and not watch.asking_at
+
+
+def ask_for_watch(machine: Machine, link: Link, watch: Call, options: Options) -> None:
     """As ask_for_commands(), for a link that begins a watch. It asks again if the answer is old."""
     former = link.bookmarks
-    if former is not None and former.process and machine.host.now() - former.asked_at >= _ANSWER_VALID_S:
-        link.bookmarks = None
-    return ask_for_commands(machine, link, options)
+    if can_continue_watch(watch, options):
+        if former is not None and former.process and machine.host.now() - former.asked_at >= _ANSWER_VALID_S:
+            link.use_bookmarks(_ask(machine, link, _FOR_COMMANDS))
+        if (bookmarks := ask_for_commands(machine, link, options)) is not None:
+            bookmarks.text = b""
 
 
 def ask_for_commands(machine: Machine, link: Link, options: Options) -> Bookmarks | None:
     """Ask before the caller's next request, unless the link has asked. Return None if the call is not to continue."""
     if options.retry_lost == "never" or not options.retry_timeout_s:
         return None
-    bookmarks = link.bookmarks
-    if bookmarks is None or (bookmarks.refusal is not None and bookmarks.refusal.code in RETRY_CODES):
-        bookmarks = link.bookmarks = _ask(machine, link, _FOR_COMMANDS)
-        link.intercept = bookmarks.take
-    return bookmarks
+    former = link.bookmarks
+    if former is None or (former.refusal is not None and former.refusal.code in RETRY_CODES):
+        link.use_bookmarks(_ask(machine, link, _FOR_COMMANDS))
+    return link.bookmarks
 
 
 def ask_for_messages(machine: Machine, link: Link) -> Bookmarks:
@@ -60,21 +66,25 @@ def ask_for_messages(machine: Machine, link: Link) -> Bookmarks:
     return Bookmarks() if machine.clustered else _ask(machine, link, _FOR_MESSAGES)
 
 
-def ask_for_busy_notices(link: Link) -> None:
-    """Ask to be told if the link's requests keep the node busy (rule B8). Other servers refuse, which does no harm."""
+def ask_for_busy_notices(machine: Machine, link: Link, call: Call) -> None:
+    """Ask to be told if the call keeps the node busy (rule B8). Other servers refuse, which does no harm.
 
-    def answered(exchange: Exchange) -> None:
-        if any(isinstance(reply, ErrorReply) and reply.code in RETRY_CODES for reply in exchange.replies):
-            link.wants_busy_notices = False
+    A fixed address has no other node to protect, and may be a proxy that hangs up at unknown commands.
+    """
+    if machine.knows_replicas and call.may_run_long:
+        link.expect_busy_notices(True)
+        link.submit(Exchange(_FOR_LONG_WORK, 1, partial(_check_busy_notices, link)))
 
-    link.wants_busy_notices = True
-    link.submit(Exchange(_FOR_LONG_WORK, 1, answered))
+
+def _check_busy_notices(link: Link, exchange: Exchange) -> None:
+    if any(isinstance(reply, ErrorReply) and reply.code in RETRY_CODES for reply in exchange.replies):
+        link.expect_busy_notices(False)
 
 
 def _ask(machine: Machine, link: Link, request: bytes) -> Bookmarks:
     bookmarks = Bookmarks()
     bookmarks.asked_at = machine.host.now()
-    if machine.nodes.bookmarks_at(link.address).are_refused:
+    if machine.nodes.at(link.address).bookmarks.are_refused:
         bookmarks.refusal = ErrorReply("ERR the server closes the connection at RECEIPTS")
     else:
         link.submit(Exchange(request, 1, partial(_answered, machine, link, bookmarks)))
@@ -82,7 +92,7 @@ def _ask(machine: Machine, link: Link, request: bytes) -> Bookmarks:
 
 
 def _answered(machine: Machine, link: Link, bookmarks: Bookmarks, exchange: Exchange) -> None:
-    offer = machine.nodes.bookmarks_at(link.address)
+    offer = machine.nodes.at(link.address).bookmarks
     match exchange.replies:
         case []:
             offer.note_no_answer(link, exchange, machine.knows_replicas)

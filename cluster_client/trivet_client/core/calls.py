@@ -94,6 +94,8 @@ class Call:
     # One of the copies of a command for all primaries. They do not depend on each other.
     is_broadcast = False
     confirmation: Confirmation | None = None
+    # WATCH leaves a state on its link, so it must borrow one.
+    borrows = False
     # A key on another shard would do as well. So the call raises ShardSkipped in place of waiting for its shard.
     has_alternative = False
     # A blocking command that only shortens a pause. If no connection is free within its timeout, its reply is None.
@@ -287,12 +289,12 @@ class CallMaker:
 
     def watch_call(self, keys: Sequence[Argument]) -> Call:
         call = Call(("WATCH", *map(encode_argument, keys)), self.slot_of(keys), KNOWN_COMMANDS[b"mget"])
-        call.primary_only = True
+        call.primary_only = call.borrows = True
         return call
 
     def slot_of(self, keys: Sequence[Argument]) -> int | None:
         """Return the one slot, or None if any primary will do. Raises CrossSlotError."""
-        slots = {key_slot(encode_argument(key)) for key in keys}
+        slots = {key_slot(key if type(key) is bytes else encode_argument(key)) for key in keys}
         if len(slots) > 1 and self._clustered:
             raise CrossSlotError(_CROSS_SLOT)
         return slots.pop() if len(slots) == 1 else None

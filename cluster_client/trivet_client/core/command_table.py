@@ -9,7 +9,7 @@ to 5, 8 and 9.)
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from attrs import field, frozen
+from attrs import Factory, field, frozen
 
 from trivet_wire.option_keys import KEY_FINDERS
 from trivet_wire.reply_parsing import as_dict
@@ -75,20 +75,14 @@ class CommandInfo:
     key_specs: tuple[KeySpec, ...]
     flags: frozenset[str] = frozenset()
     subcommands: dict[bytes, "CommandInfo"] = field(factory=dict)
-
-    @property
-    def reads_only(self) -> bool:
-        """Whether a replica can run the command."""
-        return "readonly" in self.flags
+    # Each call needs these two, so they are computed once. A replica can run a command that only reads.
+    reads_only: bool = field(init=False, default=Factory(lambda it: "readonly" in it.flags, True))
+    has_only_first_key: bool = field(init=False, default=Factory(lambda it: it.key_specs == _FIRST_ARGUMENT, True))
 
     @property
     def blocks(self) -> bool:
         """Whether the command can wait for another client, as BLPOP does."""
         return "blocking" in self.flags
-
-    @property
-    def has_only_first_key(self) -> bool:
-        return self.key_specs == _FIRST_ARGUMENT
 
     def key_positions(self, arguments: Sequence[bytes]) -> list[int]:
         """Return the indices of the keys in `arguments`, the command's name included."""

@@ -149,8 +149,8 @@ class Discovery:
     def _ask_next(self) -> None:
         address = self._unasked.pop(0)
         self._asked_at = self._host.now()
-        round_trips = 1 if self._nodes.is_connected(address) else 3
-        self._expected_at = self._asked_at + round_trips * self._nodes.round_trip_s(address)
+        node = self._nodes.at(address)
+        self._expected_at = self._asked_at + node.round_trip.usual_s * (1 if node.is_connected else 3)
         self._continue(address, self._source.question(address, self._options), None)
 
     def _continue(self, address: Address, question: Question, replies: Any) -> None:
@@ -164,7 +164,7 @@ class Discovery:
             self._pass_over(address, NoAnswer(f"unusable topology: {error!r}"))
         else:
             exchange = Exchange(b"".join(map(pack_command, requests)), len(requests), partial(self._answered, question))
-            link = self._asked[exchange] = self._nodes.shared(address)
+            link = self._asked[exchange] = self._nodes.at(address).shared_link()
             link.submit(exchange)
 
     def _answered(self, question: Question, exchange: Exchange) -> None:

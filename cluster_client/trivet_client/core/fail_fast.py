@@ -9,8 +9,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from trivet_client.core import order
-from trivet_client.core.batch import Batch
-from trivet_client.core.cached_batch import CachedBatch
+from trivet_client.core.batch import Batch, Policy
 from trivet_client.core.calls import Call, Decision
 from trivet_client.core.link import TICK_S
 from trivet_client.core.machine import CLOSED, Job, Machine
@@ -37,77 +36,60 @@ class Probing(Job):
         return math.inf
 
 
-class FailFastBatch(CachedBatch):
-    """The batch of the option `fail_fast`."""
-
-    _has_given_up = False
+class FailFast(Policy):
     _queued_s = 0.0
+    _admitted: Sequence[Call] = ()
 
-    def start(self, machine: Machine) -> None:
-        self.machine = machine
-        if machine.shards.troubled:
-            self._open = self._tried = [call for call in self.calls if not self._is_refused(call)]
-            if not self._open:
-                self.is_done = True
-                return
-        self._attempted: Sequence[Call] = self._open
-        super().start(machine)
+    def admit(self, batch: Batch) -> None:
+        if batch.machine.shards.troubled:
+            batch.open = [call for call in batch.open if not _is_refused(batch, call)]
+        self._admitted = batch.open
 
-    def tick(self, now: float) -> float:
-        due_at = super().tick(now)
-        if not self._is_waiting or self._options.fail_fast_after_s == math.inf:
-            return due_at
-        if self._queued_s >= self._options.fail_fast_after_s and self._waits_behind_another():
-            self._give_up(f"within {self._options.fail_fast_after_s:g} s, while another call waits for its shard")
-        return min(due_at, now + self._patience_s())
+    def waited(self, batch: Batch, since: float, now: float) -> None:
+        self._queued_s += now - since - batch.machine.host.stalls.between_s(since, now)
 
-    def finish(self) -> None:
+    def tick_in_queue(self, batch: Batch, now: float) -> float:
+        limit_s = batch.options.fail_fast_after_s
+        if self._queued_s >= limit_s and _waits_behind_another(batch):
+            batch.give_up(f"within {limit_s:g} s, while another call waits for its shard")
+        return now + max(TICK_S, limit_s - self._queued_s)
+
+    def finish(self, batch: Batch) -> None:
         # A call that was cancelled says nothing about its shard.
-        if self._abort_cause != CLOSED:
-            for call in self._attempted:
-                if isinstance(call.outcome, (ClusterUnavailable, ConnectionLost)) and self._has_waited_in_vain(call):
-                    self._start_probe(call)
-        super().finish()
+        for call in self._admitted if batch.abort_cause != CLOSED else ():
+            if isinstance(call.outcome, (ClusterUnavailable, ConnectionLost)) and _has_waited_in_vain(batch, call):
+                _start_probe(batch.machine, call)
 
-    def _patience_s(self) -> float:
-        return max(TICK_S, self._options.fail_fast_after_s - self._queued_s)
 
-    def _next_tick_at(self) -> float:
-        return min(self._deadline, self._round_started_at + self._patience_s())
+def _is_refused(batch: Batch, call: Call) -> bool:
+    machine, now = batch.machine, batch.machine.host.now()
+    shard = machine.shards.troubled.get(machine.shards.primary_of(call))
+    has_replica = batch.options.read_from_replicas and machine.router.replicas_for(call)
+    if shard is not None and now < shard.fails_fast_until and call.node is None and not has_replica:
+        shard.fails_fast_until, call.last_cause = now + _UNWANTED_S, shard.cause
+        order.give_up(call, "was not sent, because its shard is unavailable")
+    return call.decision is Decision.RETURN
 
-    def _count_wait(self, now: float) -> None:
-        if self._is_waiting:
-            since = self._round_started_at
-            self._queued_s += now - since - self.machine.host.stalls.between_s(since, now)
-        super()._count_wait(now)
 
-    def _waits_behind_another(self) -> bool:
-        return all(
-            shard.state is not State.WELL and next(each for each in shard.queue if isinstance(each, Batch)) is not self
-            for shard in self.machine.shards.awaited[self]
-        )
+def _waits_behind_another(batch: Batch) -> bool:
+    shards = batch.machine.shards.awaited.get(batch, ())
+    return bool(shards) and all(
+        shard.state is not State.WELL and next(each for each in shard.queue if isinstance(each, Batch)) is not batch
+        for shard in shards
+    )
 
-    def _give_up(self, limit: str = "") -> None:
-        self._has_given_up = True
-        super()._give_up(limit)
 
-    def _has_waited_in_vain(self, call: Call) -> bool:
-        has_timed_out = call.link is not None and isinstance(call.link.failure, TimeoutError)
-        return call.node is None and (self._has_given_up or has_timed_out)
+def _has_waited_in_vain(batch: Batch, call: Call) -> bool:
+    """A call that has found no free connection says nothing about its shard."""
+    link = call.link
+    if call.node is not None or (link is not None and not link.was_opened and link.failure is None):
+        return False
+    return batch.has_given_up or (link is not None and isinstance(link.failure, TimeoutError))
 
-    def _start_probe(self, failed: Call) -> None:
-        shards, now = self.machine.shards, self.machine.host.now()
-        shard = shards.state_of(shards.primary_of(failed))
-        if now >= shard.fails_fast_until:
-            shard.sample, shard.cause = failed, shard.cause or failed.last_cause
-            shard.fails_fast_until = now + _UNWANTED_S
-            self.machine.host.run_in_background(Probing(shard))
 
-    def _is_refused(self, call: Call) -> bool:
-        shards, now = self.machine.shards, self.machine.host.now()
-        shard = shards.troubled.get(shards.primary_of(call))
-        has_replica = self._options.read_from_replicas and self.machine.router.replicas_for(call)
-        if shard is not None and now < shard.fails_fast_until and call.node is None and not has_replica:
-            shard.fails_fast_until, call.last_cause = now + _UNWANTED_S, shard.cause
-            order.give_up(call, "was not sent, because its shard is unavailable")
-        return call.decision is Decision.RETURN
+def _start_probe(machine: Machine, failed: Call) -> None:
+    shard, now = machine.shards.state_of(machine.shards.primary_of(failed)), machine.host.now()
+    if now >= shard.fails_fast_until:
+        shard.sample, shard.cause = failed, shard.cause or failed.last_cause
+        shard.fails_fast_until = now + _UNWANTED_S
+        machine.host.run_in_background(Probing(shard))

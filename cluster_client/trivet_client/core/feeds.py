@@ -17,7 +17,7 @@ import math
 from collections import OrderedDict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from trivet_client.arguments import pack_command
 from trivet_client.core.bookmarks import Break, ask_for_messages
@@ -27,15 +27,12 @@ from trivet_client.core.discovery import search_pause_s
 from trivet_client.core.link import HEARTBEAT_S, PING, Exchange, Link
 from trivet_client.core.machine import Job
 from trivet_client.core.router import BACKOFF_MAX_S
-from trivet_client.errors import ConnectionRejected, describe, server_error
+from trivet_client.errors import ClientError, ConnectionRejected, describe, server_error
 from trivet_client.events import Gap
 from trivet_client.topology import EMPTY, NOWHERE, first_slots
 from trivet_wire.addresses import Address
 from trivet_wire.bookmarks import BOOKMARK
 from trivet_wire.reply_reader import ErrorReply, PushNotification, Reply
-
-if TYPE_CHECKING:
-    from trivet_client.core.subscriber import Subscriber
 
 CHANNEL: Final = b"subscribe"
 PATTERN: Final = b"psubscribe"
@@ -52,11 +49,26 @@ class Topic(NamedTuple):
     name: bytes
 
 
+class Receiver(Protocol):
+    """What the feeds tell a subscriber."""
+
+    def confirmed(self, feed: "Feed", topic: Topic) -> None: ...
+    def refused(self, topic: Topic, error: ClientError) -> None: ...
+    def lost(self, feed: "Feed", topic: Topic, cause: str) -> None: ...
+    def retry(self, address: Address) -> None: ...
+    def follow_topology(self) -> None: ...
+    def restart(self, cause: str) -> None: ...
+    def deliver(self, message: list[bytes]) -> None: ...
+    def add_gap(self, cause: str) -> None: ...
+    def fail(self, error: ClientError) -> None: ...
+    def check_completion(self) -> None: ...
+
+
 class _Request(NamedTuple):
     command: bytes
     topic: Topic
     exchange: Exchange
-    subscribers: list["Subscriber"]
+    subscribers: list[Receiver]
 
 
 class Feed:
@@ -64,28 +76,28 @@ class Feed:
 
     def __init__(self, feeds: "Feeds", address: Address) -> None:
         self.address = address
-        self.link = feeds.machine.nodes.dedicated(address)
-        self.link.intercept = self._intercept
+        self.link = feeds.machine.nodes.at(address).dedicated_link()
+        self.link.pass_replies_to(self._intercept)
         self.bookmarks = ask_for_messages(feeds.machine, self.link)
         # The messages since the latest bookmark.
         self.held: list[list[bytes]] = []
         # The messages that have come during a break. They count only after a gap: the missed ones include them.
         self.early: list[list[bytes]] = []
         # The subscribers of each topic, with the request whose confirmation they await. None means that they receive.
-        self.topics: dict[Topic, dict[Subscriber, _Request | None]] = {}
+        self.topics: dict[Topic, dict[Receiver, _Request | None]] = {}
         # The unanswered requests, and the latest of them for each topic.
         self.requests: deque[_Request] = deque()
         self._latest: dict[Topic, _Request] = {}
         self._feeds = feeds
 
-    def join(self, subscriber: "Subscriber", topic: Topic) -> None:
+    def join(self, subscriber: Receiver, topic: Topic) -> None:
         request = self._latest.get(topic)
         if request is None or request.command != topic.kind or request.exchange.is_sent:
             request = self._request(topic.kind, topic)
         request.subscribers.append(subscriber)
         self.topics.setdefault(topic, {})[subscriber] = request
 
-    def leave(self, subscriber: "Subscriber", topic: Topic) -> None:
+    def leave(self, subscriber: Receiver, topic: Topic) -> None:
         _discard(self.topics, topic, subscriber)
         if not self.topics:
             self._feeds.close(self)
@@ -168,7 +180,7 @@ class _Queue:
     def __init__(self, feeds: "Feeds", address: Address) -> None:
         self.started_at = feeds.machine.host.now()
         self.calls: Sequence[Call] = ()
-        self.subscribers: OrderedDict[Subscriber, None] = OrderedDict()
+        self.subscribers: OrderedDict[Receiver, None] = OrderedDict()
         self.is_paused = False
         self._feeds = feeds
         self._address = address
@@ -178,7 +190,7 @@ class _Queue:
         if not self.is_paused:
             feeds.attempts += 1
             self.is_paused, self.calls = True, [feeds.call_for(self._address)]
-            feeds.machine.shards.join(self, self.calls, math.inf)
+            feeds.machine.shards.join(self, self.calls, math.inf, (), feeds.machine.options.max_waiting_calls)
             feeds.machine.discovery.request(search_pause_s(feeds.attempts * BACKOFF_MAX_S))
 
     def resume(self) -> None:
@@ -200,10 +212,10 @@ class Feeds(Job):
     """Runs while it has subscribers. Its tick visits nodes, and no subscriber."""
 
     def __init__(self) -> None:
-        self.subscribers: dict[Subscriber, None] = {}
+        self.subscribers: dict[Receiver, None] = {}
         self.open: dict[Address, Feed] = {}
         self.queues: dict[Address, _Queue] = {}
-        self.broken: Break[Topic, Subscriber] | None = None
+        self.broken: Break[Topic, Receiver] | None = None
         self.attempts = 0
         # The latest reason why subscribers have had to wait for each node.
         self.causes: dict[Address, str] = {}
@@ -217,7 +229,7 @@ class Feeds(Job):
             if shard or not self._is_primary(address) or (address in self.queues and self.queues[address].is_paused):
                 return None
             feed = self.open[address] = Feed(self, address)
-            feed.link.on_close.append(partial(self._link_closed, feed))
+            feed.link.call_at_close(partial(self._link_closed, feed))
         return self.open[address]
 
     def close(self, feed: Feed) -> None:
@@ -230,7 +242,7 @@ class Feeds(Job):
         for feed in [feed for address, feed in self.open.items() if not self._is_primary(address)]:
             feed.link.close()
 
-    def wait(self, subscriber: "Subscriber", address: Address) -> None:
+    def wait(self, subscriber: Receiver, address: Address) -> None:
         queue = self.queues[address] = self.queues.get(address) or _Queue(self, address)
         queue.subscribers[subscriber] = None
         queue.pause()
@@ -304,7 +316,7 @@ class Feeds(Job):
         del self.open[address]
         cause = f"{address} no longer serves the topic" if failure is None else f"{address}: {describe(failure)}"
         self.causes[address] = cause
-        if failure is not None and not link.is_ready and not isinstance(failure, ConnectionRejected):
+        if failure is not None and not link.was_ready and not isinstance(failure, ConnectionRejected):
             self.machine.shards.note_unreachable(self.call_for(address), address)
         topics, feed.topics = feed.topics, {}
         pairs = [(topic, subscriber) for topic, subscribers in topics.items() for subscriber in subscribers]
@@ -334,7 +346,7 @@ class Feeds(Job):
             (feed,) = self.open.values()
             broken.ask(feed.link, feed.bookmarks, partial(self._catch_up, broken, feed))
 
-    def _catch_up(self, broken: "Break[Topic, Subscriber]", feed: Feed, answer: Reply) -> None:
+    def _catch_up(self, broken: Break[Topic, Receiver], feed: Feed, answer: Reply) -> None:
         """End the break, with the missed messages or with a gap. Topics that were added meanwhile get neither."""
         if broken is not self.broken:
             return
@@ -362,14 +374,14 @@ class Feeds(Job):
             subscriber.check_completion()
 
 
-def _deliver(messages: Iterable[list[bytes]], topics: Mapping[Topic, Mapping["Subscriber", _Request | None]]) -> None:
+def _deliver(messages: Iterable[list[bytes]], topics: Mapping[Topic, Mapping[Receiver, _Request | None]]) -> None:
     for message in messages:
         for subscriber, request in topics.get(Topic(_MESSAGE_KINDS[message[0]], message[1]), {}).items():
             if request is None:
                 subscriber.deliver(message)
 
 
-def _discard(topics: dict[Topic, dict["Subscriber", _Request | None]], topic: Topic, subscriber: "Subscriber") -> None:
+def _discard(topics: dict[Topic, dict[Receiver, _Request | None]], topic: Topic, subscriber: Receiver) -> None:
     topics.get(topic, {}).pop(subscriber, None)
     if not topics.get(topic):
         topics.pop(topic, None)

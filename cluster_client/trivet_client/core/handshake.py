@@ -20,6 +20,8 @@ class Purpose(enum.Enum):
     # Reads from a replica that has its data. Other connections lack READONLY, so that a demoted primary redirects them.
     REPLICA_READS = enum.auto()
     TRACKING = enum.auto()
+    # The owner reads all replies, so the client must not send an AUTH of its own.
+    RAW = enum.auto()
 
 
 def handshake(options: Options, credentials: Credentials, purpose: Purpose) -> Handshake:

@@ -1,13 +1,12 @@
 """The job of a client's health(), and its result. It asks each shard, because an idle client notices no failure."""
 
 import itertools
-from collections.abc import Callable
 from functools import lru_cache
 from typing import Literal
 
 from attrs import evolve, frozen
 
-from trivet_client.core.batch import Batch
+from trivet_client.core.batch import Batch, Policy
 from trivet_client.core.calls import Call, CallMaker
 from trivet_client.core.machine import Job, Machine
 from trivet_client.core.shards import State
@@ -44,20 +43,11 @@ class Health:
         return self.is_ready
 
 
-class _ShardCheck(Batch):
-    """Each shard has a batch of its own. In one batch, a silent shard would keep the others from their second round."""
-
-    def __init__(self, calls: list[Call], options: Options, on_end: Callable[[], None]) -> None:
-        super().__init__(calls, options)
-        self._on_end = on_end
-
-    def finish(self) -> None:
-        super().finish()
-        self._on_end()
-
-
 class HealthCheck(Job):
-    """Checks the shards of the known topology at the same time. `health` is its result."""
+    """Checks the shards of the known topology at the same time. `health` is its result.
+
+    Each shard has a batch of its own. In one batch, a silent shard would keep the others from their second round.
+    """
 
     health = Health(False, ())
 
@@ -68,14 +58,14 @@ class HealthCheck(Job):
     def start(self, machine: Machine) -> None:
         self.machine = machine
         shards = machine.router.fetched.shards
-        self._checks = [_ShardCheck(self._calls(shard), self._options, self._conclude) for shard in shards]
+        self._checks = [Batch(self._calls(shard), self._options, [_Reporting(self)]) for shard in shards]
         super().start(machine)
         for check in self._checks:
             check.start(machine)
-        self._conclude()
+        self.conclude()
 
     def recover(self, failure: Exception) -> None:
-        self._conclude()
+        self.conclude()
 
     def _calls(self, shard: Shard) -> list[Call]:
         """PING succeeds in a cluster that is down. EXISTS does not, but an ACL can refuse its key first."""
@@ -86,8 +76,8 @@ class HealthCheck(Job):
             call.slot, call.primary_only, call.is_broadcast = key_slot(key), True, True
         return calls
 
-    def _conclude(self) -> None:
-        if self.is_done or not all(check.is_done for check in self._checks):
+    def conclude(self, ending: Batch | None = None) -> None:
+        if self.is_done or not all(check.is_done or check is ending for check in self._checks):
             return
         machine = self.machine
         faults = {
@@ -112,6 +102,14 @@ class HealthCheck(Job):
         return ShardHealth(known, "suspect" if shard.state is State.SUSPECT else "down", waiting_calls, shard.cause)
 
 
+class _Reporting(Policy):
+    def __init__(self, check: HealthCheck) -> None:
+        self._check = check
+
+    def finish(self, batch: Batch) -> None:
+        self._check.conclude(batch)
+
+
 @lru_cache
 def _key_on(shard: Shard, topology: Topology) -> str:
     keys = (f"trivet-health:{number}" for number in itertools.count())
@@ -122,6 +120,6 @@ def _fault_in(call: Call) -> str | None:
     outcome = call.outcome
     if isinstance(outcome, bytes):
         return "the cluster is down" if b"cluster_state:fail" in outcome else None
-    is_logged_in = call.link is not None and call.link.is_ready
+    is_logged_in = call.link is not None and call.link.was_ready
     is_forbidden = is_logged_in and isinstance(outcome, ServerError) and outcome.code in ("NOPERM", "ERR")
     return str(outcome) if isinstance(outcome, Exception) and not is_forbidden else None

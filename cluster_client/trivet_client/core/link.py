@@ -10,6 +10,7 @@ whose outcome is unknown after a failure.
 A link can have a session (see `sessions`). After a failure, an exchange of it can end a second time, with its receipts.
 """
 
+import enum
 import math
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Sequence
@@ -17,9 +18,8 @@ from itertools import chain, islice
 from typing import Any, Final, Protocol
 
 from trivet_client.arguments import pack_command
-from trivet_client.core.handshake import Handshake, Purpose, handshake
-from trivet_client.core.stalls import Stalls
-from trivet_client.errors import AuthenticationError, ConnectionRejected
+from trivet_client.core.deadline import Stalls
+from trivet_client.core.handshake import Purpose
 from trivet_client.events import Event
 from trivet_client.options import Credentials, Options
 from trivet_wire.addresses import Address
@@ -40,6 +40,28 @@ _WRITE_BYTES: Final = 1 << 20
 _BUSY_NOTICE: Final = [BOOKMARK, BUSY, b""]
 
 OnCredentials = Callable[[Credentials | Exception], None]
+
+
+class LinkState(enum.Enum):
+    # For its place within `max_connections_per_node`.
+    WAITING = enum.auto()
+    CONNECTING = enum.auto()
+    AWAITING_CREDENTIALS = enum.auto()
+    HANDSHAKING = enum.auto()
+    READY = enum.auto()
+    CLOSED = enum.auto()
+
+
+_READY: Final = LinkState.READY
+_CLOSED: Final = LinkState.CLOSED
+TRANSITIONS: Final = {
+    LinkState.WAITING: {LinkState.CONNECTING, _CLOSED},
+    LinkState.CONNECTING: {LinkState.AWAITING_CREDENTIALS, _CLOSED},
+    LinkState.AWAITING_CREDENTIALS: {LinkState.HANDSHAKING, _CLOSED},
+    # If the server refuses the credentials, the link may get newer ones.
+    LinkState.HANDSHAKING: {LinkState.AWAITING_CREDENTIALS, _READY, _CLOSED},
+    _READY: {_CLOSED},
+}
 
 
 class Host(Protocol):
@@ -140,16 +162,6 @@ class Numbering(Protocol):
         """Note the exchanges that leave now, and return the bytes that precede them."""
 
 
-class Supplier(Protocol):
-    """What a link needs from `login`. The first two methods call link.log_in() or link.close(), now or later."""
-
-    def supply(self, link: "Link") -> None: ...
-
-    def refused(self, link: "Link", refusal: Exception) -> None: ...
-
-    def accepted(self, link: "Link") -> None: ...
-
-
 class RoundTrip:
     """The time in which a server usually answers, in `usual_s`. It is the shortest of the latest measurements.
 
@@ -166,90 +178,117 @@ class RoundTrip:
         self.usual_s = min(self._longest_s, *self._latest_s)
 
 
-class Link:
-    """A connection from before it opens until it closes. It never reconnects."""
+class Server(Protocol):
+    """What a link needs from its node."""
 
-    def __init__(
-        self,
-        host: Host,
-        address: Address,
-        options: Options,
-        login: Supplier,
-        *,
-        purpose: Purpose,
-        round_trip: RoundTrip,
-    ) -> None:
-        self.address = address
+    address: Address
+    round_trip: RoundTrip
+
+    def link_connected(self, link: "Link") -> None:
+        """Lead the link through its handshake."""
+
+
+class _Window:
+    """The exchanges of a link, in their order: those that are queued, and those that were sent and lack replies."""
+
+    session: Numbering | None = None
+    # See Link.send_in_groups(). Nothing follows the latest trailer before its reply.
+    trailer_for: Callable[[Iterable[Exchange]], Exchange | None] | None = None
+    _trailer: Exchange | None = None
+
+    def __init__(self) -> None:
+        self.queued: OrderedDict[Exchange, None] = OrderedDict()
+        self.sent: deque[Exchange] = deque()
+        self.unanswered = 0
+
+    def take_group(self) -> bytes:
+        if self.trailer_for is None or (self.sent and self.sent[-1] is self._trailer):
+            return b""
+        earlier = len(self.sent)
+        data = self.take(self.queued, math.inf)
+        trailer = self._trailer = self.trailer_for(islice(self.sent, earlier, None))
+        return data if trailer is None else data + self.take(OrderedDict({trailer: None}), is_forced=True)
+
+    def take(self, queued: OrderedDict[Exchange, None], size: float = _WRITE_BYTES, is_forced: bool = False) -> bytes:
+        sent, session, parts = self.sent, self.session, []
+        count_max = WINDOW if session is None or session.id else 1
+        while queued and size > 0 and (self.unanswered < count_max or is_forced):
+            exchange, _ = queued.popitem(False)
+            parts.append(exchange.data)
+            size -= len(exchange.data)
+            exchange.is_sent, exchange.data = True, b""
+            if exchange.count:
+                self.unanswered += exchange.count
+                sent.append(exchange)
+            elif exchange.on_end is not None:
+                exchange.on_end(exchange)
+        if session is not None and session.id and parts:
+            parts.insert(0, session.number([sent[index] for index in range(-len(parts), 0)], self.unanswered))
+        return b"".join(parts)
+
+
+class Link:
+    """A connection from before it opens until it closes. It never reconnects. Only this module writes its fields."""
+
+    # `_reached` is the last state before CLOSED.
+    state = _reached = LinkState.WAITING
+    # Why the link is closed. None if the client has closed it without a fault.
+    failure: Exception | None = None
+    # The time that the lookup of the host's name has taken, or may still take. It is not time to connect.
+    lookup_s = 0.0
+    # The last time at which bytes arrived, about the last at which requests left, and the last of any progress.
+    heard_at = sent_at = _progress_at = 0.0
+    # The latest output has filled the WINDOW.
+    is_congested = False
+    # The socket has not yet taken all requests that count as sent.
+    _is_writing = False
+    _ticks_at_news = False
+    intercept: Callable[[Reply], bool] | None = None
+    offers_sessions = True
+    # None until a borrowed link asks for them.
+    bookmarks: Bookmarks | None = None
+    wants_busy_notices = False
+    # The link has closed after a notice that its requests keep the node busy, and before the next reply.
+    has_kept_node_busy = False
+    # At the latest such notice: the first unanswered exchange, and the number of its replies.
+    _busy_at: tuple[Exchange, int] | None = None
+    farewell = b""
+    _greeting: Exchange | None = None
+    # An exchange that has left the idle link, until its first reply. It measures the round trip, at most once a tick.
+    _timed: Exchange | None = None
+    _timed_at = -math.inf
+
+    def __init__(self, host: Host, server: Server, options: Options, purpose: Purpose) -> None:
+        self.address = server.address
         self.options = options
         self.purpose = purpose
-        self.is_opened = False
-        self.is_ready = False
-        self.is_closed = False
-        # The link takes no further calls, and closes when it is idle.
-        self.is_retired = False
-        # A shard's state depends on this link, so its next bytes and its end cause a tick.
-        self.is_probe = False
         self.response_timeout_s = options.response_timeout_s
-        # The time that the lookup of the host's name has taken, or may still take. It is not time to connect.
-        self.lookup_s = 0.0
-        # The request that shows whether the server still answers.
-        self.heartbeat = PING
-        self.pending_heartbeat: Exchange | None = None
-        # Why the link is closed. None if the client has closed it without a fault.
-        self.failure: Exception | None = None
-        # The last time at which bytes arrived, and about the last at which requests left.
-        self.heard_at = self.sent_at = 0.0
-        # The socket has not yet taken all requests that count as sent.
-        self.is_writing = False
-        # The latest output has filled the WINDOW.
-        self.is_congested = False
-        self.on_ready: Callable[[Link], None] = lambda _: None
-        self.on_close: list[Callable[[Link], None]] = []
-        # Sees each reply after the handshake, and returns whether it takes it. Without one, pushes are dropped.
-        self.intercept: Callable[[Reply], bool] | None = None
-        self.session: Numbering | None = None
-        # False after the server has said that it has no sessions.
-        self.offers_sessions = True
-        # None until a borrowed link asks for them.
-        self.bookmarks: Bookmarks | None = None
-        self.wants_busy_notices = False
-        # The script that the server has last lacked, and when a caller has begun to send its source.
-        self.loading: tuple[bytes | None, float] = None, 0.0
-        # The link has closed after a notice that its requests keep the node busy, and before the next reply.
-        self.has_kept_node_busy = False
-        # At the latest such notice: the first unanswered exchange, and the number of its replies.
-        self._busy_at: tuple[Exchange, int] | None = None
-        # What the shell sends, if it can, before it closes the socket.
-        self.farewell = b""
-        self.credentials: Credentials = (None, None)
-        # False if the owner reads all replies, so that the client must not send an AUTH of its own.
-        self.renews_login = True
-        self._awaits_credentials = False
-        self._login = login
         self._host = host
+        self._server = server
         self._reader = reply_reader()
-        self._handshake: Handshake | None = None
-        self._greeting: Exchange | None = None
-        self._queued: OrderedDict[Exchange, None] = OrderedDict()
-        self._sent: deque[Exchange] = deque()
-        self._unanswered = 0
-        self._round_trip = round_trip
-        # The first exchange that has left the idle link, until its first reply.
-        self._timed: Exchange | None = None
-        self._timed_at = 0.0
-        # See send_in_groups(). Nothing follows the latest trailer before its reply.
-        self._trailer_for: Callable[[Iterable[Exchange]], Exchange | None] | None = None
-        self._trailer: Exchange | None = None
-        # The last time at which the link made progress, or began to wait.
-        self._progress_at = 0.0
+        self._on_close: list[Callable[[Link], None]] = []
+        self._window = _Window()
+        self._queued, self._sent = self._window.queued, self._window.sent
+
+    @property
+    def is_ready(self) -> bool:
+        return self.state is _READY
+
+    @property
+    def is_closed(self) -> bool:
+        return self.state is _CLOSED
+
+    @property
+    def was_opened(self) -> bool:
+        return self._reached is not LinkState.WAITING
+
+    @property
+    def was_ready(self) -> bool:
+        return self._reached is _READY
 
     @property
     def is_idle(self) -> bool:
-        return self.is_ready and not self._sent and not self._queued
-
-    @property
-    def is_idle_but_for_heartbeat(self) -> bool:
-        return self.is_ready and all(each is self.pending_heartbeat for each in chain(self._sent, self._queued))
+        return self.state is _READY and not self._sent and not self._queued
 
     @property
     def expects_replies(self) -> bool:
@@ -263,52 +302,57 @@ class Link:
     def queued(self) -> Iterable[Exchange]:
         return self._queued
 
+    @property
+    def session(self) -> Numbering | None:
+        return self._window.session
+
+    def is_idle_but_for(self, exchange: Exchange | None) -> bool:
+        return self.is_ready and all(each is exchange for each in chain(self._sent, self._queued))
+
     def overdue_s(self, now: float) -> float:
         """Return for how long the server has owed an answer. It is not positive if none is due."""
         if self._sent:
             return now - self._progress_at - self._sent[0].block_s
-        is_connecting = self.is_opened and not self.is_ready and not self._awaits_credentials
-        return now - self._progress_at if is_connecting else 0.0
+        return now - self._progress_at if self.state in (LinkState.CONNECTING, LinkState.HANDSHAKING) else 0.0
 
     def late_s(self, now: float) -> float:
         """Return by how much an answer is later than usual. A step of opening can take three round trips."""
-        return self.overdue_s(now) - self._round_trip.usual_s * (1 if self.is_ready else 3)
+        return self.overdue_s(now) - self._server.round_trip.usual_s * (1 if self.is_ready else 3)
 
     def is_silent(self, now: float) -> bool:
         return self.is_ready and self.late_s(now) >= _SILENT_AFTER_S
 
+    def enter(self, state: LinkState) -> None:
+        assert state in TRANSITIONS[self.state], (self.state, state)
+        self.state, self._reached = state, self.state if state is _CLOSED else state
+        if state is not _CLOSED:
+            self._progress_at = self._host.now()
+            self._host.tick_by(self._progress_at + TICK_S)
+
     def open(self) -> None:
-        self.is_opened = True
-        self._start_waiting()
+        self.enter(LinkState.CONNECTING)
         self._host.connect(self)
 
-    def log_in(self, credentials: Credentials) -> None:
-        self.credentials, self._awaits_credentials = credentials, False
-        self._handshake = handshake(self.options, credentials, self.purpose)
-        self._start_waiting()
-        self._greet(None)
+    def greet(self, exchange: Exchange) -> None:
+        """Send a request of the handshake. The queued exchanges wait until the link is ready."""
+        self._greeting = exchange
+        self._host.flush_soon(self)
 
     def submit(self, exchange: Exchange) -> None:
-        assert not self.is_closed
-        if not self._queued and self.is_ready:
-            self._host.flush_soon(self)
+        assert self.state is not _CLOSED
+        if not self._queued:
+            if not self._sent:
+                # Each tick asks for the next one while a link has work.
+                self._host.tick_by(self._host.now() + TICK_S)
+            if self.state is _READY:
+                self._host.flush_soon(self)
         self._queued[exchange] = None
 
-    def open_session(self, session: Numbering, opening: Exchange) -> None:
-        """Send `opening` next and alone. Its `on_end` must give the session its ID, or remove the session."""
-        self.submit(opening)
-        self._queued.move_to_end(opening, last=False)
-        self.session = session
-
-    def send_in_groups(self, trailer_for: Callable[[Iterable[Exchange]], Exchange | None]) -> None:
-        """From now on, the function gets the exchanges that leave together. Its result, if any, leaves with them."""
-        self._trailer_for = trailer_for
-
-    def end_unsent(self, exchanges: Sequence[Exchange]) -> None:
-        """End queued exchanges without replies."""
+    def end_unsent(self, exchanges: Sequence[Exchange], replies: Sequence[Reply] = ()) -> None:
         for exchange in exchanges:
             del self._queued[exchange]
         for exchange in exchanges:
+            exchange.replies += replies
             if exchange.on_end is not None:
                 exchange.on_end(exchange)
 
@@ -321,39 +365,75 @@ class Link:
         """Close the link, and end all its exchanges."""
         if self.is_closed:
             return
-        if failure is not None or self._sent:
-            self.farewell = b""
-        self.is_closed, self.failure = True, failure
         if self._sent:
             self.has_kept_node_busy = self._busy_at == (self._sent[0], len(self._sent[0].replies))
+        self.discard(failure)
         self._host.disconnect(self)
-        if self.is_probe:
+        if self._ticks_at_news:
             self._host.tick_by(self._host.now())
         exchanges = [*self._sent, *self._queued]
         self._sent.clear()
         self._queued.clear()
-        for callback in self.on_close:
+        for callback in self._on_close:
             callback(self)
         for exchange in exchanges:
             exchange.failure = failure or ConnectionClosed("the client has closed the connection")
             if exchange.on_end is not None:
                 exchange.on_end(exchange)
 
-    def discard(self, failure: Exception) -> None:
-        """Count as closed, and tell nobody. This is for `Machine.recover()`."""
+    def discard(self, failure: Exception | None) -> None:
+        """Count as closed, and tell nobody."""
         if not self.is_closed:
-            self.is_closed, self.failure = True, failure
+            self.failure, self.farewell = failure, b"" if failure is not None or self._sent else self.farewell
+            self.enter(_CLOSED)
 
     def check_timeout(self, now: float) -> None:
-        if self.is_ready:
-            limit_s = self.response_timeout_s
-        else:
-            limit_s = self.options.connect_timeout_s + (self.lookup_s if self._handshake is None else 0.0)
-        if self.is_writing or self._handshake is None:
+        is_connecting = self.state is LinkState.CONNECTING
+        limit_s = self.response_timeout_s if self.is_ready else self.options.connect_timeout_s
+        if self._is_writing or is_connecting:
             # The next step was ours. Otherwise the server has had the whole request, also during a stall.
-            limit_s += self._host.stalls.between_s(self._progress_at, now)
+            limit_s += self._host.stalls.between_s(self._progress_at, now) + (self.lookup_s if is_connecting else 0.0)
         if self.overdue_s(now) >= limit_s:
             self.close(TimeoutError("no reply in time"))
+
+    # What features ask of a link.
+
+    def call_at_close(self, callback: Callable[["Link"], None]) -> None:
+        self._on_close.append(callback)
+
+    def send_at_close(self, farewell: bytes) -> None:
+        """The shell sends these bytes if it can, unless the link fails or lacks replies."""
+        self.farewell = farewell
+
+    def pass_replies_to(self, intercept: Callable[[Reply], bool]) -> None:
+        """The function sees each reply after the handshake, and returns whether it takes it. Else pushes are lost."""
+        self.intercept = intercept
+
+    def use_bookmarks(self, bookmarks: Bookmarks) -> None:
+        self.bookmarks, self.intercept = bookmarks, bookmarks.take
+
+    def expect_busy_notices(self, is_wanted: bool) -> None:
+        self.wants_busy_notices = is_wanted
+
+    def tick_at_news(self, is_wanted: bool) -> None:
+        """Let the link's next bytes and its end cause a tick, because a shard's state depends on them."""
+        self._ticks_at_news = is_wanted
+
+    def allow_silence(self, seconds: float) -> None:
+        self.response_timeout_s = max(self.response_timeout_s, seconds)
+
+    def send_in_groups(self, trailer_for: Callable[[Iterable[Exchange]], Exchange | None]) -> None:
+        """From now on, the function gets the exchanges that leave together. Its result, if any, leaves with them."""
+        self._window.trailer_for = trailer_for
+
+    def open_session(self, session: Numbering, opening: Exchange) -> None:
+        """Send `opening` next and alone. Its `on_end` must give the session its ID, or drop the session."""
+        self.submit(opening)
+        self._queued.move_to_end(opening, last=False)
+        self._window.session = session
+
+    def drop_session(self, for_good: bool) -> None:
+        self._window.session, self.offers_sessions = None, not for_good
 
     # Calls from the shell.
 
@@ -361,63 +441,41 @@ class Link:
         self.lookup_s = lookup_s
 
     def connected(self) -> None:
-        self._awaits_credentials = True
-        self._login.supply(self)
+        self.enter(LinkState.AWAITING_CREDENTIALS)
+        self._server.link_connected(self)
 
     def take_output(self) -> bytes:
         """Return the next bytes to send. Their requests count as sent from now on."""
-        if not self.is_ready:
+        queued, window = self._queued, self._window
+        if self.state is not _READY:
             greeting, self._greeting = self._greeting, None
-            return b"" if greeting is None else self._take(OrderedDict({greeting: None}), WINDOW, math.inf)
-        if not self._queued:
+            queued = OrderedDict() if greeting is None else OrderedDict({greeting: None})
+        if not queued:
             return b""
-        window = WINDOW if self.session is None or self.session.id else 1
-        if self._trailer_for is None:
-            return self._take(self._queued, window, _WRITE_BYTES)
-        if self._sent and self._sent[-1] is self._trailer:
-            return b""
-        earlier = len(self._sent)
-        data = self._take(self._queued, window, math.inf)
-        trailer = self._trailer = self._trailer_for(islice(self._sent, earlier, None))
-        return data if trailer is None else data + self._take(OrderedDict({trailer: None}), math.inf, math.inf)
-
-    def _take(self, queued: OrderedDict[Exchange, None], window: float, size_max: float) -> bytes:
-        sent = self._sent
-        if not sent:
-            self._start_waiting()
-            first = next(iter(queued))
-            self._timed, self._timed_at = None if first.block_s else first, self._progress_at
+        if not self._sent:
+            self._progress_at = now = self._host.now()
+            if now >= self._timed_at + TICK_S and not (first := next(iter(queued))).block_s:
+                self._timed, self._timed_at = first, now
         self.sent_at = self._progress_at
-        parts = []
-        size = 0
-        session = self.session
-        while queued and self._unanswered < window and size < size_max:
-            exchange, _ = queued.popitem(False)
-            parts.append(exchange.data)
-            size += len(exchange.data)
-            exchange.is_sent, exchange.data = True, b""
-            if exchange.count:
-                self._unanswered += exchange.count
-                sent.append(exchange)
-            elif exchange.on_end is not None:
-                exchange.on_end(exchange)
-        self.is_congested = self._unanswered >= WINDOW
-        if session is not None and session.id and parts:
-            parts.insert(0, session.number([sent[index] for index in range(-len(parts), 0)], self._unanswered))
-        return b"".join(parts)
+        data = window.take(queued) if window.trailer_for is None or queued is not self._queued else window.take_group()
+        self.is_congested = window.unanswered >= WINDOW
+        return data
+
+    def filled(self) -> None:
+        self._is_writing = True
 
     def drained(self) -> None:
         """Note that a full socket takes bytes again: the server reads a long request."""
-        self._progress_at, self.is_writing = self._host.now(), False
+        self._progress_at, self._is_writing = self._host.now(), False
 
     def received(self, data: bytes) -> None:
         progress_at = self._progress_at
         self.heard_at = self._progress_at = self._host.now()
-        if self.is_probe:
+        if self._ticks_at_news:
             self._host.tick_by(self.heard_at)
         self._reader.feed(data)
         next_reply, sent = self._reader.gets, self._sent
-        while not self.is_closed:
+        while self.state is not _CLOSED:
             try:
                 reply = next_reply()
             except (ConnectionClosed, TypeError, MemoryError) as error:
@@ -440,12 +498,12 @@ class Link:
             replies.append(reply)
             if len(replies) == exchange.count:
                 sent.popleft()
-                self._unanswered -= exchange.count
+                self._window.unanswered -= exchange.count
                 if exchange.on_end is not None:
                     exchange.on_end(exchange)
         if (timed := self._timed) is not None and timed.replies:
             self._timed = None
-            self._round_trip.note(self.heard_at - self._timed_at)
+            self._server.round_trip.note(self.heard_at - self._timed_at)
         if self._queued:
             self._host.flush_soon(self)
 
@@ -465,27 +523,3 @@ class Link:
             replies = self._sent[0].replies
             replies.append(ErrorReply(f"ERR the command has run, but the client cannot read its reply: {error}"))
         self.close(ConnectionClosed(f"unreadable reply: {error}"))
-
-    def _start_waiting(self) -> None:
-        self._progress_at = now = self._host.now()
-        self._host.tick_by(now + TICK_S)
-
-    def _greet(self, answered: Exchange | None) -> None:
-        if self.is_closed:
-            return
-        assert self._handshake is not None
-        try:
-            request = self._handshake.send(None if answered is None else answered.replies[0])
-            self._greeting = Exchange(pack_command(request), 1, self._greet)
-        except StopIteration:
-            self.is_ready = True
-            self._login.accepted(self)
-            self.on_ready(self)
-        except AuthenticationError as error:
-            self._awaits_credentials = True
-            self._login.refused(self, error.with_traceback(None))
-        except (ConnectionRejected, ConnectionError) as error:
-            self.close(error.with_traceback(None))
-        except (TypeError, UnicodeError):
-            self.close(ConnectionRejected("ERR username, password and client_name must be text"))
-        self._host.flush_soon(self)

@@ -1,4 +1,4 @@
-"""Gives the links their credentials, and decides when to call the user's function `credentials`.
+"""Leads the links through their handshakes, and decides when to call the user's function `credentials`.
 
 That function may ask a slow service with a quota. So only one call runs at a time, and all links share its result:
 
@@ -16,8 +16,9 @@ from functools import partial
 from typing import Final
 
 from trivet_client.arguments import pack_command
-from trivet_client.core.handshake import Purpose, auth_request
-from trivet_client.core.link import Exchange, Host, Link
+from trivet_client.core.handshake import Handshake, Purpose, auth_request, handshake
+from trivet_client.core.link import Exchange, Host, Link, LinkState
+from trivet_client.errors import AuthenticationError, ConnectionRejected
 from trivet_client.events import CredentialsFailed
 from trivet_client.options import Credentials, Options
 from trivet_wire.reply_reader import ErrorReply
@@ -36,10 +37,14 @@ class NoCredentials(ConnectionError):
 class Login:
     """The credentials of all links that use the same options. `retire` takes a link out of use."""
 
-    def __init__(self, host: Host, options: Options, retire: Callable[[Link], None]) -> None:
+    def __init__(
+        self, host: Host, options: Options, retire: Callable[[Link], None], on_ready: Callable[[Link], None]
+    ) -> None:
         self._host = host
         self._options = options
         self._retire = retire
+        self._on_ready = on_ready
+        self._used: dict[Link, Credentials] = {}
         self._limit_s = max(LONGEST_CALL_S, options.connect_timeout_s)
         self._latest: Credentials | None = (options.username, options.password) if options.credentials is None else None
         self._failure: Exception | None = None
@@ -69,33 +74,20 @@ class Login:
 
     def has_new_user(self, link: Link) -> bool:
         """Return whether a new link would log in as another user than this one has."""
-        return self._latest is not None and self._latest[0] != link.credentials[0]
+        return self._latest is not None and self._latest[0] != self._used.get(link, self._latest)[0]
 
     def supply(self, link: Link) -> None:
-        """Call link.log_in() or link.close(), now or later."""
+        """Make a link that awaits credentials ready, or close it, now or later."""
         if self._latest is None:
             self._wait(link)
         else:
-            link.log_in(self._latest)
-
-    def refused(self, link: Link, refusal: Exception) -> None:
-        if self._options.credentials is None or link in self._have_waited:
-            link.close(refusal)
-        elif link.credentials != self._latest:
-            self.supply(link)
-        else:
-            self._wait(link)
-
-    def accepted(self, link: Link) -> None:
-        if link in self._have_waited:
-            self._calls_in_vain = 0
-        if self._options.credentials is not None and link.renews_login:
-            self._offered[link] = 0
+            self._log_in(link, self._latest)
 
     def forget(self, link: Link) -> None:
         self._waiting.pop(link, None)
         self._have_waited.discard(link)
         self._offered.pop(link, None)
+        self._used.pop(link, None)
 
     def tick(self, now: float) -> float:
         """Return the time of the next tick."""
@@ -106,14 +98,54 @@ class Login:
             self._deadline = now + self._limit_s
             self._cancel = self._host.fetch_credentials(self._options, partial(self._call_ended, self._calls))
         for link, number in list(self._offered.items()):
-            if number < self._results and link not in self._renewing:
+            if number < self._results and link not in self._renewing and not link.is_closed:
                 self._renew(link)
         return self._next_call_at() if self._cancel is None else self._deadline
 
     def stop(self) -> None:
         """Forget all links and the running call."""
         self._waiting, self._have_waited, self._offered, self._renewing = {}, set(), {}, set()
+        self._used.clear()
         self._give_up_call()
+
+    def _log_in(self, link: Link, credentials: Credentials) -> None:
+        if not link.is_closed:
+            self._used[link] = credentials
+            link.enter(LinkState.HANDSHAKING)
+            self._greet(link, handshake(self._options, credentials, link.purpose), None)
+
+    def _greet(self, link: Link, steps: Handshake, answered: Exchange | None) -> None:
+        if link.is_closed:
+            return
+        try:
+            request = steps.send(None if answered is None else answered.replies[0])
+            link.greet(Exchange(pack_command(request), 1, partial(self._greet, link, steps)))
+        except StopIteration:
+            self._accepted(link)
+        except AuthenticationError as error:
+            self._refused(link, error.with_traceback(None))
+        except (ConnectionRejected, ConnectionError) as error:
+            link.close(error.with_traceback(None))
+        except (TypeError, UnicodeError):
+            link.close(ConnectionRejected("ERR username, password and client_name must be text"))
+
+    def _refused(self, link: Link, refusal: Exception) -> None:
+        link.enter(LinkState.AWAITING_CREDENTIALS)
+        if self._options.credentials is None or link in self._have_waited:
+            link.close(refusal)
+        elif self._used[link] != self._latest:
+            self.supply(link)
+        else:
+            self._wait(link)
+
+    def _accepted(self, link: Link) -> None:
+        link.enter(LinkState.READY)
+        self._host.flush_soon(link)
+        if link in self._have_waited:
+            self._calls_in_vain = 0
+        if self._options.credentials is not None and link.purpose is not Purpose.RAW:
+            self._offered[link] = 0
+        self._on_ready(link)
 
     def _wait(self, link: Link) -> None:
         self._waiting[link] = None
@@ -156,14 +188,14 @@ class Login:
         self._calls_in_vain = self._calls_in_vain + 1 if waiting else 0
         self._have_waited.update(waiting)
         for link in waiting:
-            link.log_in(result)
+            self._log_in(link, result)
 
     def _renew(self, link: Link) -> None:
         latest = self._latest
         self._offered[link] = self._results
-        if latest is None or latest == link.credentials:
+        if latest is None or latest == self._used[link]:
             return
-        if latest[0] != link.credentials[0] and (link.session is not None or link.purpose is Purpose.TRACKING):
+        if latest[0] != self._used[link][0] and (link.session is not None or link.purpose is Purpose.TRACKING):
             # A session and the near cache belong to the former user.
             self._retire(link)
         if not link.is_closed:
@@ -175,6 +207,6 @@ class Login:
         self._renewing.discard(link)
         for reply in exchange.replies:
             if not isinstance(reply, ErrorReply):
-                link.credentials = credentials
+                self._used[link] = credentials
             elif reply.code == "WRONGPASS":
                 self._host.report(CredentialsFailed(f"{link.address} refuses the new result of credentials()"))

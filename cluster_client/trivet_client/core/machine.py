@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from trivet_client.core.calls import Call
+from trivet_client.core.deadline import Deadline
 from trivet_client.core.discovery import Discovery
 from trivet_client.core.link import TICK_S, Host, Link
 from trivet_client.core.near_cache import ReplyCache
@@ -96,8 +97,7 @@ class Machine:
         self.feeds: dict[bool, Job] = {}
         self.router = Router(EMPTY, options, rng, source.clustered)
         self.cache = None if options.near_cache is None else ReplyCache(options.near_cache)
-        track = None if self.cache is None else self.cache.track
-        self.nodes = Nodes(host, options, track, self._distrust_cache, self._wants_late_replies)
+        self.nodes = Nodes(host, options, self.cache, self._request_topology, self._wants_late_replies)
         self._all_nodes = [self.nodes] if source.options is None else [self.nodes, Nodes(host, source.options)]
         self.discovery = Discovery(host, source, options, nodes=self._all_nodes[-1], rng=rng, on_end=self._search_ended)
         self.shards = Shards(host, self.router, self.nodes, self.discovery, source.clustered)
@@ -134,7 +134,7 @@ class Machine:
     def connect_to_primaries(self) -> None:
         """Open the shared links, so that the first calls need not wait for them."""
         for address in self.router.live_primaries:
-            self.nodes.shared(address)
+            self.nodes.at(address).shared_link()
 
     def recover(self, failure: Exception) -> None:
         """Start again with new links. `failure` is the cause that the jobs see."""
@@ -183,9 +183,7 @@ class Machine:
         is_wanted = 0 < len(reads) == len(owed) or any(call.may_run_long for call in reads)
         return is_wanted and link.address in self.router.live_primaries
 
-    def _distrust_cache(self) -> None:
-        if self.cache is not None:
-            self.cache.clear()
+    def _request_topology(self) -> None:
         self.discovery.request()
 
     def _search_ended(self) -> None:
@@ -208,8 +206,8 @@ class Machine:
         # Calls may wait for a node that only a redirection had named.
         has_lost_moves = any(self.router.primary_of[slot] != address for slot, address in moves.items())
         for address, slot in {address: slot for slot, address in primaries if address and has_changed}.items():
-            link = None if address in topology.primaries else self.nodes.owing_link(address)
-            if link is not None and link.session is not None:
+            link = None if address in topology.primaries else self.nodes.at(address).plain_link
+            if link is not None and link.expects_replies and link.session is not None:
                 LastReplies(link, slot).start(self)
         if has_changed or has_moved or has_lost_moves:
             self.shards.topology_changed(has_lost_moves or primaries != _primaries(self.router.fetched))
@@ -249,15 +247,14 @@ class Refresh(Job):
         self._timeout_s = timeout_s
 
     def start(self, machine: Machine) -> None:
-        self._started_at = machine.host.now()
-        self._deadline = self._started_at + (self._timeout_s or math.inf)
+        self._deadline = Deadline(machine.host.now(), self._timeout_s)
         self._earlier_searches = machine.discovery.searches_started
         super().start(machine)
         machine.discovery.request(0)
-        machine.host.tick_by(self._deadline)
+        machine.host.tick_by(self._deadline.at)
 
     def tick(self, now: float) -> float:
-        deadline = self._deadline + self.machine.host.stalls.between_s(self._started_at, now)
+        deadline = self._deadline.after_stalls(self.machine.host.stalls, now)
         if now >= deadline:
             self.failure = ClusterUnavailable(self.machine.cause_of_delay(str(self.failure)))
             self.finish()

@@ -53,6 +53,8 @@ class ReplyCache:
     def __init__(self, limits: NearCache) -> None:
         self.limits = limits
         self.entries: OrderedDict[bytes, Entry] = OrderedDict()
+        # For each link that has filled an entry, the request that shows whether its server still serves reads.
+        self.heartbeats: dict[Link, bytes] = {}
         self._requests_of_key: dict[bytes, set[bytes]] = {}
         self._size_bytes = 0
         self._hits = 0
@@ -63,8 +65,8 @@ class ReplyCache:
         return CacheStatistics(self._hits, self._misses, len(self.entries), self._size_bytes)
 
     def track(self, link: Link) -> None:
-        link.intercept = self._take_push
-        link.on_close.append(self._link_closed)
+        link.pass_replies_to(self._take_push)
+        link.call_at_close(self._link_closed)
 
     def use(self, entry: Entry) -> Reply:
         """Return the reply as a copy that the caller may change."""
@@ -94,7 +96,7 @@ class ReplyCache:
             return
         entry.link, entry.reply, entry.size_bytes = link, _copy(reply), size_bytes
         entry.requested_at, entry.expires_at = requested_at, requested_at + lifetime_s
-        link.heartbeat = pack_command(("PTTL", entry.keys[0]))
+        self.heartbeats[link] = pack_command(("PTTL", entry.keys[0]))
         self._size_bytes += size_bytes
         self._evict()
 
@@ -117,6 +119,7 @@ class ReplyCache:
 
     def clear(self) -> None:
         self.entries.clear()
+        self.heartbeats.clear()
         self._requests_of_key.clear()
         self._size_bytes = 0
 
@@ -132,7 +135,7 @@ class ReplyCache:
         return True
 
     def _link_closed(self, link: Link) -> None:
-        if link.is_ready and any(entry.link is link for entry in self.entries.values()):
+        if self.heartbeats.pop(link, None) and any(entry.link is link for entry in self.entries.values()):
             self.clear()
 
 

@@ -3,6 +3,7 @@
 from collections import deque
 from typing import Final
 
+from trivet_client.core.handshake import Purpose
 from trivet_client.core.link import Exchange
 from trivet_client.core.machine import Machine, Signal, Until
 from trivet_wire.addresses import Address
@@ -17,10 +18,9 @@ class RawLink:
     def __init__(self, machine: Machine, address: Address) -> None:
         self.replies: deque[Reply] = deque()
         self._signal = Signal()
-        self.link = machine.nodes.dedicated(address)
-        self.link.renews_login = False
-        self.link.intercept = self._take
-        self.link.on_close.append(self._notify)
+        self.link = machine.nodes.at(address).dedicated_link(Purpose.RAW)
+        self.link.pass_replies_to(self._take)
+        self.link.call_at_close(self._notify)
 
     def send(self, data: bytes) -> Exchange:
         exchange = Exchange(data, 0, self._notify)

@@ -94,6 +94,10 @@ class Router:
         alive = list(filter(self.is_working, self.live_primaries)) or self.live_primaries
         return self._rng.choice(alive) if alive else None
 
+    def leads_to(self, call: Call, address: Address) -> bool:
+        """Return whether another attempt may go to this server."""
+        return call.slot is None or self.primary_of[call.slot] == address
+
     def replicas_for(self, call: Call) -> tuple[Address, ...]:
         """Return the replicas that may run `call`."""
         if call.primary_only or call.node or not call.info.reads_only:
@@ -116,10 +120,6 @@ class Router:
         if code in ("MOVED", "ASK") and self._clustered and call.node is None:
             call.last_cause = text
             return self._redirect(call, code, rest, asked, may_wait)
-        if code == "NOSCRIPT" and call.script is not None:
-            call.last_cause = code
-            call.send_source()
-            return Decision.RETRY_NOW
         if code not in RETRY_CODES or text.endswith("via CLIENT UNBLOCK"):
             return Decision.RETURN
         return retry_later(call, f"{asked} answered {text!r}")

@@ -105,9 +105,18 @@ class ShardState:
         """Return the pause between probes, and between searches, while no call waits."""
         return min(max(_SHORTEST_IDLE_PAUSE_S, (now - self.since) / 20), _LONGEST_IDLE_PAUSE_S)
 
+    def set_down(self, refusal: str | None) -> None:
+        self.stop_probe()
+        self.state, self.refusal, self.refused = State.DOWN, refusal, set()
+
+    def probe_on(self, link: Link) -> None:
+        self.stop_probe()
+        self.link = link
+        link.tick_at_news(True)
+
     def stop_probe(self) -> None:
         if self.link is not None:
-            self.link.is_probe = False
+            self.link.tick_at_news(False)
             if self.probe is not None:
                 self.link.withdraw(self.probe)
         self.link = self.probe = None
@@ -188,7 +197,7 @@ class Shards:
             is_down = primary == NOWHERE or primary in self._router.fetched.failed
         else:
             # A node at its `maxclients` refuses further links, but serves the shared one.
-            is_down = address == primary and not self._nodes.is_connected(address)
+            is_down = address == primary and not self._nodes.at(address).is_connected
         if is_down:
             self._set_down(primary, call, None)
 
@@ -201,8 +210,7 @@ class Shards:
     def _set_down(self, primary: Address, call: Call, refusal: str | None) -> ShardState:
         shard, now = self.state_of(primary), self._host.now()
         if shard.state is not State.DOWN or shard.refusal != refusal:
-            shard.stop_probe()
-            shard.state, shard.refusal, shard.refused = State.DOWN, refusal, set()
+            shard.set_down(refusal)
             shard.attempts, shard.probe_at = call.attempts, now + self._router.backoff_s(call.attempts)
             if now >= shard.fails_fast_until:
                 shard.sample = call
@@ -217,8 +225,7 @@ class Shards:
     def note_unsettled(self, job: object, slot: int) -> None:
         """Keep a shard down until note_settled(). Later calls would otherwise overtake those that are sent again."""
         shard = self.state_of(self.primary_at(self._unsettled.setdefault(job, slot)))
-        shard.stop_probe()
-        shard.state, shard.refusal, shard.refused = State.DOWN, None, set()
+        shard.set_down(None)
         self._note_fault(shard, shard.cause or "no primary has told the outcome of earlier calls", self._host.now())
 
     def note_settled(self, job: object) -> None:
@@ -230,8 +237,8 @@ class Shards:
 
     # The queues.
 
-    def join(self, waiter: Waiter, calls: Sequence[Call], deadline: float, reads: Iterable[Call] = ()) -> bool:
-        """Let a batch wait until some of its calls can be sent. Return False if a queue is full.
+    def join(self, waiter: Waiter, calls: Sequence[Call], deadline: float, reads: Iterable[Call], limit: float) -> bool:
+        """Let a batch wait until some of its calls can be sent. Return False if a queue has `limit` waiters.
 
         `reads` are those of the calls that a replica may run.
         """
@@ -242,7 +249,7 @@ class Shards:
             if not self._pausing.queue:
                 pause_s = self._router.backoff_s(max(call.attempts for call in calls))
                 self._pausing.probe_at = self._host.now() + pause_s
-        if any(len(shard.queue) >= self._nodes.options.max_waiting_calls for shard in shards):
+        if any(len(shard.queue) >= limit for shard in shards):
             return False
         if len(self._deadlines) > 2 * len(self.awaited):
             # Most entries belong to batches that have left, and would keep their values in memory.
@@ -319,9 +326,8 @@ class Shards:
             shard = self.state_of(link.address)
             shard.refused.clear()
             if shard.state is State.WELL:
-                shard.stop_probe()
                 shard.state, shard.cause = State.SUSPECT, f"{link.address}: no reply in time"
-                shard.link, link.is_probe = link, True
+                shard.probe_on(link)
         if self._backlog:
             self._resume_portion(min(max(_SMALLEST_PORTION, int((now - self._resumed_at) * _RESUMED_PER_S)), WINDOW))
         for shard in list(self.troubled.values()):
@@ -350,9 +356,10 @@ class Shards:
         owner = None if shard.slot is None else self._router.fetched.owners[shard.slot]
         if owner is not None and shard.readers and now >= shard.replicas_at:
             shard.replicas_at = now + BACKOFF_MAX_S
-            for replica in owner.replicas:
-                self._nodes.shared(replica, replica_reads=True)
-            if any(self._nodes.serves_reads(replica, now) for replica in owner.replicas):
+            replicas = list(map(self._nodes.at, owner.replicas))
+            for replica in replicas:
+                replica.shared_link(replica_reads=True)
+            if any(replica.serves_reads(now) for replica in replicas):
                 shard.replicas_at = now + _READERS_PAUSE_S
                 self._resume(shard.readers)
 
@@ -372,7 +379,7 @@ class Shards:
         if link.failure is None or isinstance(link.failure, ConnectionRejected):
             # After a rejection, each call gets that error from an attempt of its own.
             return link.is_closed or (link.is_ready and probe is None)
-        shard.state, shard.refusal, shard.refused = State.DOWN, None, set()
+        shard.set_down(None)
         self._pause(shard, f"{link.address}: {describe(link.failure)}", now)
         return False
 
@@ -386,8 +393,7 @@ class Shards:
         if address is None or address in self._router.fetched.failed:
             self._pause(shard, shard.cause, now)
             return True
-        link = shard.link = self._nodes.shared(address)
-        link.is_probe = True
+        shard.probe_on(link := self._nodes.at(address).shared_link())
         if sample is not None and (shard.refusal or fails_fast):
             shard.probe = _harmless_twin(sample)
             link.submit(shard.probe)

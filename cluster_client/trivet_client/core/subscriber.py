@@ -16,6 +16,7 @@ from collections import deque
 from collections.abc import Collection, Iterable
 from typing import Final
 
+from trivet_client.core.deadline import Deadline
 from trivet_client.core.feeds import PATTERN, SHARD_CHANNEL, Feed, Feeds, Topic
 from trivet_client.core.machine import Job, Machine, Signal
 from trivet_client.errors import ClientError, ClusterUnavailable
@@ -65,7 +66,8 @@ class Subscriber(Job):
         # Since the latest `Gap`, a topic has got its place again.
         self._has_resumed = False
         self._cause = "no live node is known"
-        self._deadline = math.inf
+        # None while the subscription is complete.
+        self._deadline: Deadline | None = None
 
     def start(self, machine: Machine) -> None:
         # After a break, a node sends no missed messages to a link that may have missed keyspace events (rule B5).
@@ -113,19 +115,25 @@ class Subscriber(Job):
 
     def resume(self) -> None:
         """Give an incomplete subscription its whole time again: its owner begins to wait."""
-        if not self.is_complete and self.machine.host.now() >= self._deadline:
+        if self._deadline is not None and self.machine.host.now() >= self._deadline.at:
             self._deadline = self._new_deadline()
 
     def tick(self, now: float) -> float:
-        # While the subscriber waits for no node, only the application's stalls can have delayed the confirmations.
-        stalled_s = 0.0 if self._waiting else self.machine.host.stalls.between_s(self._deadline - self._timeout_s, now)
-        if now >= self._deadline + stalled_s:
-            self._deadline, stalled_s = self._new_deadline(), 0.0
-            cause = next(filter(None, map(self._feeds.causes.get, self._waiting)), self._cause)
-            cause = self.machine.cause_of_delay(cause)
-            self.fail(ClusterUnavailable(f"no node accepts the subscription; last: {cause}"))
-        self.machine.park(self, self._deadline + stalled_s)
-        return self._deadline + stalled_s
+        deadline, due_at = self._deadline, math.inf
+        if deadline is not None:
+            # While the subscriber waits for no node, only the application's stalls can have delayed the confirmations.
+            due_at = deadline.at if self._waiting else deadline.after_stalls(self.machine.host.stalls, now)
+        if now >= due_at:
+            self._deadline = self._new_deadline()
+            due_at, cause = (
+                self._deadline.at,
+                next(filter(None, map(self._feeds.causes.get, self._waiting)), self._cause),
+            )
+            self.fail(
+                ClusterUnavailable(f"no node accepts the subscription; last: {self.machine.cause_of_delay(cause)}")
+            )
+        self.machine.park(self, due_at)
+        return due_at
 
     def finish(self) -> None:
         self.is_done = True
@@ -209,11 +217,11 @@ class Subscriber(Job):
             return
         self.is_complete = is_placed and (self._feeds.broken is None or not self._topics)
         if not self.is_complete:
-            if self._deadline == math.inf:
+            if self._deadline is None:
                 self._deadline = self._new_deadline()
-                self.machine.park(self, self._deadline)
+                self.machine.park(self, self._deadline.at)
             return
-        self._deadline = math.inf
+        self._deadline = None
         self._has_begun |= bool(self._topics)
         self._additions.clear()
         if isinstance(self.error, ClusterUnavailable):
@@ -289,8 +297,8 @@ class Subscriber(Job):
         if not self._requested[feed]:
             del self._requested[feed]
 
-    def _new_deadline(self) -> float:
-        return self.machine.host.now() + (self._timeout_s or self.machine.options.response_timeout_s)
+    def _new_deadline(self) -> Deadline:
+        return Deadline(self.machine.host.now(), self._timeout_s or self.machine.options.response_timeout_s)
 
     def _report(self, error: ClientError, additions: list[Addition]) -> None:
         if not additions:

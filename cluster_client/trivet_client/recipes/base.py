@@ -1,6 +1,5 @@
 """The base class of the recipes, their views of a client, and their warnings."""
 
-import copy
 import logging
 import math
 from typing import Any, Final, TypeVar
@@ -9,6 +8,7 @@ from weakref import WeakKeyDictionary
 from trivet_client.arguments import Argument
 from trivet_client.client import BaseClient
 from trivet_client.clock import monotonic
+from trivet_client.dispatcher import shallow_copy
 from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionLost
 from trivet_client.events import LOGGER
 from trivet_client.recipes.shared import checks
@@ -16,8 +16,8 @@ from trivet_client.recipes.shared.keys import tagged_key
 
 C = TypeVar("C", bound=BaseClient[Any])
 
-# These steps keep or give back a lease or a job. They ignore `fail_fast`, which is meant to refuse new work: if they
-# failed in a short stall, a lock would stay held and a job would run again.
+# These steps keep or give back a lease or a job. They ignore `fail_fast` and `max_waiting_calls`, which are meant to
+# refuse new work: if they failed in a short stall, a lock would stay held and a job would run again.
 _STEPS_OF_HOLDERS: Final = frozenset({"release", "renew", "store", "ack", "fail", "extend"})
 _WARN_EVERY_S: Final = 60.0
 # For the runtime of each client: when each message was last a warning.
@@ -49,12 +49,11 @@ class Recipe(Stepping):
 
 def step_view(client: C, recipe: object, step: str) -> C:
     """Return the view for a step. Its events and spans have a name such as `WorkQueue.enqueue`."""
-    if client.options.fail_fast and step in _STEPS_OF_HOLDERS:
-        client = client.with_options(fail_fast=False)
-    if client.options.on_event is None:
+    if client.options.on_event is None and step not in _STEPS_OF_HOLDERS:
         return client
-    view = copy.copy(client)
-    view._dispatcher = copy.copy(client._dispatcher)
+    view = shallow_copy(client)
+    view._dispatcher = shallow_copy(client._dispatcher)
+    view._dispatcher.is_patient = step in _STEPS_OF_HOLDERS
     view._dispatcher.recipe = f"{type(recipe).__name__}.{step}"
     return view
 

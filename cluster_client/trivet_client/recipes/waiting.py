@@ -63,6 +63,7 @@ class Waiter(Pauses):
             return
         deadline = monotonic() + following_s
         while (now := monotonic()) < deadline:
+            self._start_leaders(line)
             is_stuck_at = min([now + _ATTEMPT_S, *(leader._is_stuck_at for leader in line[:1])])
             if now >= is_stuck_at:
                 _dissolve(line)
@@ -73,10 +74,13 @@ class Waiter(Pauses):
         if self._line is not None:
             with suppress(ValueError):
                 self._line.remove(self)
-            for leader in self._line[: self._leaders]:
-                if leader._is_stuck_at == math.inf:
-                    leader._is_stuck_at = monotonic() + _ATTEMPT_S
-                    leader._turn.set()
+            self._start_leaders(self._line)
+
+    def _start_leaders(self, line: _Line) -> None:
+        for leader in line[: self._leaders]:
+            if leader._is_stuck_at == math.inf:
+                leader._is_stuck_at = monotonic() + _ATTEMPT_S
+                leader._turn.set()
 
     async def _block(self, seconds: float) -> None:
         self._is_stuck_at = monotonic() + seconds + _ATTEMPT_S

@@ -26,9 +26,9 @@ from time import sleep
 from typing import Any, Final, TypeVar, TypeVarTuple
 
 from trivet_client.clock import monotonic
+from trivet_client.core.deadline import Stalls
 from trivet_client.core.link import LONGEST_LOOKUP_S, Host, Link, OnCredentials
 from trivet_client.core.machine import Job, Machine
-from trivet_client.core.stalls import Stalls
 from trivet_client.errors import ClusterUnavailable, describe
 from trivet_client.events import Event, report
 from trivet_client.options import Options
@@ -316,7 +316,8 @@ class Shell(ABC):
             try:
                 count = channel.sock.send(data)
             except _WOULD_BLOCK:
-                channel.unsent, link.is_writing = data, True
+                channel.unsent = data
+                link.filled()
                 self._watch_writable(channel)
                 return
             except OSError as error:

@@ -86,7 +86,7 @@ class BaseClient(BroadcastCommands[V], AcrossSlots[V], Scans[V], Cursors[V]):
                 call = self._dispatcher.calls.call(("COMMAND", "COUNT") if self.options.protocol == 3 else ("PING",))
                 shell.run(Batch([call], self.options))
                 # Any reply after the handshake will do.
-                if not (isinstance(call.outcome, ServerError) and call.link is not None and call.link.is_ready):
+                if not (isinstance(call.outcome, ServerError) and call.link is not None and call.link.was_ready):
                     call.reply()
         except BaseException:
             self.__exit__(None, None, None)

@@ -1,24 +1,26 @@
 # Generated from trivet_client/dispatcher.py by generate.py. Do not edit.
 """Hands the calls of a client, its pipelines and its iterators to the shell, and waits for their outcomes."""
 
-import copy
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
-from typing import Any, Self
+from typing import Any, Self, TypeVar
 
 from trivet_client.clock import monotonic
-from trivet_client.core.batch import Batch
-from trivet_client.core.cached_batch import CachedBatch
+from trivet_client.core.batch import Batch, Policy
+from trivet_client.core.caching import Caching
 from trivet_client.core.calls import Call, CallMaker, TransactionCall
-from trivet_client.core.fail_fast import FailFastBatch
+from trivet_client.core.fail_fast import FailFast
 from trivet_client.core.machine import Machine, Refresh
 from trivet_client.core.sources import Source
+from trivet_client.core.watch import Watch, Watched
 from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionLost, ServerError
 from trivet_client.events import CallEnded, report
 from trivet_client.options import Options
 from trivet_client.sync.runtime import Runtime
 from trivet_client.topology import EMPTY, Topology
+
+T = TypeVar("T")
 
 
 class Dispatcher:
@@ -26,6 +28,10 @@ class Dispatcher:
 
     # The value of `CallEnded.recipe`.
     recipe: str | None = None
+    # The calls wait for their shard in spite of `fail_fast` and `max_waiting_calls`.
+    is_patient = False
+    # The transaction whose link the calls use.
+    watch: Watch | None = None
 
     def __init__(self, source: Source, options: Options, rng: random.Random) -> None:
         self.options = options
@@ -35,19 +41,22 @@ class Dispatcher:
         self.calls = CallMaker(source.clustered)
         self.runtime = Runtime(partial(Machine, source=source, options=options, rng=rng))
         # A view without the near cache must still invalidate what it writes.
-        self._patient_batch = Batch if options.near_cache is None else CachedBatch
-        self.make_batch: Callable[[Sequence[Call], Options], Batch] = self._batch_class()
+        self._has_cache = options.near_cache is not None
 
     def with_options(self, options: Options) -> Self:
         """Return a dispatcher with the same connections."""
-        other = copy.copy(self)
+        other = shallow_copy(self)
         other.options = options
-        other.make_batch = other._batch_class()
         return other
 
     def run(self, calls: Sequence[Call]) -> None:
         """Give each call its outcome."""
-        batch = self.make_batch(calls, self.options)
+        policies: tuple[Policy, ...] = (Caching(),) if self._has_cache else ()
+        if self.watch is not None:
+            policies = Watched(self.watch, calls), *policies
+        elif self.options.fail_fast and not self.is_patient:
+            policies = FailFast(), *policies
+        batch = Batch(calls, self.options, policies, self.is_patient)
         return self.runtime.shell().run(batch) if self.options.on_event is None else self._run_and_report(batch)
 
     def reply(self, call: Call) -> Any:
@@ -79,9 +88,6 @@ class Dispatcher:
         is_refused = isinstance(call.outcome, ServerError) and call.outcome.code in ("ERR", "NOPERM")
         self.calls.table.learn(name, () if is_refused else call.reply())
 
-    def _batch_class(self) -> type[Batch]:
-        return FailFastBatch if self.options.fail_fast else self._patient_batch
-
     def _run_and_report(self, batch: Batch) -> None:
         started_at = monotonic()
         calls = batch.calls
@@ -108,3 +114,10 @@ class Dispatcher:
                 recipe=self.recipe,
             )
             report(event, self.options.on_event)
+
+
+def shallow_copy(original: T) -> T:
+    """A quicker copy.copy(). A recipe makes several views of its client, perhaps for each request."""
+    other = object.__new__(type(original))
+    other.__dict__ = original.__dict__.copy()
+    return other

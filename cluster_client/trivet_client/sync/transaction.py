@@ -3,7 +3,6 @@
 
 import weakref
 from collections.abc import Callable, Generator, Sequence
-from functools import partial
 from typing import Any, Self, TypeVar, cast
 
 from attrs import evolve
@@ -12,7 +11,7 @@ from trivet_client.arguments import Argument
 from trivet_client.clock import monotonic
 from trivet_client.commands.base import Key, V
 from trivet_client.core.router import backoff_s
-from trivet_client.core.watch import WatchBatch, WatchedBatch
+from trivet_client.core.watch import Watch
 from trivet_client.errors import WatchError
 from trivet_client.porting import advise, as_in_redis_py
 from trivet_client.sync.dispatcher import Dispatcher
@@ -39,9 +38,11 @@ class Transaction(Runner[V]):
         if not keys:
             raise ValueError("at least one key is needed; without WATCH, use pipeline(transaction=True)")
         self._decode = decode
-        self._watch = WatchBatch([dispatcher.calls.watch_call(keys)], dispatcher.options)
-        self._dispatcher = dispatcher.with_options(evolve(dispatcher.options, near_cache=None))
-        self._dispatcher.make_batch = partial(WatchedBatch, watch=self._watch)
+        self._watch = Watch(dispatcher.calls.watch_call(keys), dispatcher.options)
+        self._dispatcher = dispatcher.with_options(
+            evolve(dispatcher.options, near_cache=None, read_from_replicas=False)
+        )
+        self._dispatcher.watch = self._watch
         self._queue: Pipeline[V] = Pipeline(self._dispatcher, decode, transaction=True)
         # The latest result of multi().
         self._handle: weakref.ref[Pipeline[V]] | None = None
@@ -49,12 +50,12 @@ class Transaction(Runner[V]):
         self._replies: list[Any] | None = None
 
     def __enter__(self) -> Self:
-        if self._watch.is_done:
+        if self._watch.batch.is_done:
             raise RuntimeError("this transaction has been used: call watch() again")
         self._shell = self._dispatcher.runtime.shell()
         try:
-            self._shell.run(self._watch)
-            self._watch.calls[0].reply()
+            self._shell.run(self._watch.batch)
+            self._watch.call.reply()
         except BaseException:
             self._shell.apply_soon(self._watch.release)
             raise

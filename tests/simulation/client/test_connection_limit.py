@@ -7,7 +7,7 @@ import anyio
 import pytest
 
 from tests.simulation.client.applications import after, connect, lasting, together
-from trivet_client import ClusterUnavailable
+from trivet_client import ClientError, ClusterUnavailable, Retry
 from trivet_client.core.link import Link
 from trivet_client.recipes import LockTimeout, NotReplicated
 
@@ -135,3 +135,18 @@ async def test_idle_workers_share_a_few_waits_and_a_job_wakes_one(shell, trivet_
         queue = shell.WorkQueue(client, "a")
         _, *jobs = await together(feed, *[queue.take] * crowd(shell))
     assert len({job.id for job in jobs}) == crowd(shell) and most_links() < 20
+
+
+async def test_large_requests_pass_at_the_limit_and_break_at_most_one_shared_link(shell, trivet_server, most_links):
+    async def write():
+        await anyio.sleep(0.1)
+        assert await client.set("a", bytes(1_100_000))
+        async with trivet_server.reply_lost("SET", times=5):
+            assert isinstance(await after(0, client.set, "a", bytes(1_100_000)), ClientError)
+        assert sum(isinstance(each, Retry) for each in events) == 1
+        await client.rpush("list", 1)
+
+    events = []
+    async with connect(shell, trivet_server, max_connections_per_node=2, on_event=events.append) as client:
+        await together(write, partial(client.blpop, "list", 60))
+    assert most_links() == 2

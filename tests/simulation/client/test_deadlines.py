@@ -15,7 +15,6 @@ import pytest
 
 from tests.simulation.client.applications import machine_of, refusing_only, together
 from trivet_client import ClusterUnavailable, ConnectionLost, NearCache
-from trivet_client.core.batch import Batch
 
 pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1), pytest.mark.trivet_cluster(down_after_ms=60_000)]
 REPLY = "a reply"
@@ -193,17 +192,20 @@ async def test_unused_connections_close(connected, cluster):
         assert primary.call("CLIENT", "LIST").count(b"name=app") == 1
 
 
+MODULES_OF_A_BATCH = {f"trivet_client.core.{name}" for name in ("batch", "deadline", "flight", "outcomes", "placement")}
+
+
 class Interruption(Exception):
     pass
 
 
 @contextmanager
 def interrupted_after(lines):
-    """Do what a signal handler does after so many lines of batch.py. Give a list that is empty if it has not."""
+    """Do what a signal handler does after so many lines of a batch. Give a list that is empty if it has not."""
     count, raised = itertools.count(), []
 
     def trace(frame, event, argument):
-        if frame.f_globals.get("__name__") != Batch.__module__:
+        if frame.f_globals.get("__name__") not in MODULES_OF_A_BATCH:
             return None
         if event == "line" and next(count) == lines:
             raised.append(lines)

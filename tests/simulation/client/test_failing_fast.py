@@ -153,3 +153,26 @@ async def test_new_work_of_recipes_still_fails_at_once(shell, trivet_server):
         with pytest.raises(KeyError):
             await shell.Cache(client, "c", ttl_s=600).get_or_load("key", load)
         assert monotonic() - started_at < 0.1
+
+
+async def test_a_call_that_finds_no_free_connection_does_not_fail_its_shard(shell, trivet_server):
+    async def starve():
+        await anyio.sleep(0.1)
+        with pytest.raises(ClusterUnavailable, match="no connection became free"):
+            async with client.watch("a"):
+                pass
+        with pytest.raises(ClusterUnavailable, match="no connection became free"):
+            await client.blpop("other", 0.1)
+        await client.rpush("list", 1)
+
+    async with connect(shell, trivet_server, fail_fast=True, max_connections_per_node=2, retry_timeout_s=1) as client:
+        await together(partial(client.blpop, "list", 60), starve)
+
+
+async def test_a_full_queue_refuses_new_work_but_no_release(shell, trivet_server):
+    async with connect(shell, trivet_server, max_waiting_calls=2) as client:
+        leases = [await shell.Lock(client, str(number), ttl_s=600).acquire() for number in range(5)]
+        releases = (partial(after, 0.1, lease.release) for lease in leases)
+        outage = partial(lasting, trivet_server.clients_cut(), 2)
+        *_, error = await together(outage, *releases, partial(after, 1, shell.Lock(client, "new").acquire))
+        assert "max_waiting_calls" in str(error) and not await client.keys("lock:{?}")

@@ -116,7 +116,7 @@ def test_an_expired_token_is_replaced(site, disconnects):
 def test_an_open_link_gets_the_new_token_and_keeps_the_old_one_until_then():
     site = Site(FixedSource(ADDRESSES[0]))
     site.get()
-    link = site.host.machine.nodes.shared(ADDRESSES[0])
+    link = site.host.machine.nodes.at(ADDRESSES[0]).shared_link()
     site.result = ("app", "second")
     site.host.run(61)
     assert site.get() == b"first"

@@ -25,8 +25,8 @@ def cover(machine: Machine, link: Link, calls: Sequence[Call], options: Options)
     if options.retry_lost != "auto" or not options.retry_timeout_s or not any(map(is_recorded_write, calls)):
         return False
     if link.session is None:
-        if machine.nodes.sessions_at(link.address).are_refused:
-            link.offers_sessions = False
+        if machine.nodes.at(link.address).sessions.are_refused:
+            link.drop_session(for_good=True)
             return False
         shards = (shard for shard in machine.router.fetched.shards if link.address in (shard.primary, *shard.replicas))
         session = Session(frozenset([link.address]).union(*([each.primary, *each.replicas] for each in shards)))
@@ -35,18 +35,20 @@ def cover(machine: Machine, link: Link, calls: Sequence[Call], options: Options)
 
 
 def _answered(machine: Machine, link: Link, session: Session, exchange: Exchange) -> None:
-    offer = machine.nodes.sessions_at(link.address)
+    offer = machine.nodes.at(link.address).sessions
     if not exchange.replies:
         offer.note_no_answer(link, exchange, machine.knows_replicas)
         return
     (reply,) = exchange.replies
     offer.hang_ups = 0
     if isinstance(reply, bytes) and len(reply) >= _SHORTEST_ID_BYTES:
-        session.id, link.farewell, offer.was_accepted = reply, CLOSE, True
+        session.id, offer.was_accepted = reply, True
+        link.send_at_close(CLOSE)
         return
-    link.session = None
-    if not isinstance(reply, ErrorReply) or reply.code in _NO_SESSIONS_CODES:
-        offer.are_refused, link.offers_sessions = True, False
+    has_none = not isinstance(reply, ErrorReply) or reply.code in _NO_SESSIONS_CODES
+    link.drop_session(for_good=has_none)
+    if has_none:
+        offer.are_refused = True
     elif reply.code != "READONLY" or machine.knows_replicas:
         # The exception is a client of one replica, which may well run its scripts or its PUBLISH.
         _refuse_waiting(link, reply)

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final
 
 from trivet_client.arguments import pack_command
+from trivet_client.core.calls import Call
 from trivet_client.core.discovery import search_pause_s
 from trivet_client.core.link import TICK_S, Exchange, Link
 from trivet_client.core.machine import Job, Machine
@@ -24,7 +25,7 @@ _STRANGER_CODES: Final = frozenset({"WRONGSHARD", "ERR"})
 _STRANGER_PAUSE_S: Final = 1.0
 
 
-def resume(machine: Machine, exchange: CoveredExchange) -> bool:
+def resume(machine: Machine, exchange: CoveredExchange, first: Call) -> bool:
     """Let an exchange that has failed end once more, when it is settled. Return False if there is nothing to ask."""
     session = exchange.session
     if session is None or exchange.is_settled or exchange.is_read or len(exchange.replies) == exchange.count:
@@ -34,6 +35,9 @@ def resume(machine: Machine, exchange: CoveredExchange) -> bool:
         job = session.resumption = Resumption(session)
         job.start(machine)
     job.waiting[exchange] = None
+    slot = first.slot if machine.clustered else 0
+    if slot is not None and not exchange.block_s and not first.asking_at:
+        machine.shards.note_unsettled(job, slot)
     return True
 
 
@@ -108,7 +112,7 @@ class Resumption(Job):
         session = self._session
         received = min(exchange.received for exchange in self.waiting)
         request = pack_command(("RECEIPTS", "RESUME", session.id, received, session.sent))
-        link = self.machine.nodes.dedicated(address)
+        link = self.machine.nodes.at(address).dedicated_link()
         exchange = Exchange(request, 1, partial(self._answered, link))
         self._asked[address] = link, exchange
         link.submit(exchange)
@@ -119,7 +123,7 @@ class Resumption(Job):
         del self._asked[address]
         if _has_receipts(reply):
             self._settle(*reply)
-            link.farewell = CLOSE
+            link.send_at_close(CLOSE)
         elif isinstance(reply, ErrorReply) and reply.code == "NOSESSION":
             self._settle(self._session.sent, ())
         else:

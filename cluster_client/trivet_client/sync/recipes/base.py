@@ -1,7 +1,6 @@
 # Generated from trivet_client/recipes/base.py by generate.py. Do not edit.
 """The base class of the recipes, their views of a client, and their warnings."""
 
-import copy
 import logging
 import math
 from typing import Any, Final, TypeVar
@@ -14,11 +13,12 @@ from trivet_client.events import LOGGER
 from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.keys import tagged_key
 from trivet_client.sync.client import BaseClient
+from trivet_client.sync.dispatcher import shallow_copy
 
 C = TypeVar("C", bound=BaseClient[Any])
 
-# These steps keep or give back a lease or a job. They ignore `fail_fast`, which is meant to refuse new work: if they
-# failed in a short stall, a lock would stay held and a job would run again.
+# These steps keep or give back a lease or a job. They ignore `fail_fast` and `max_waiting_calls`, which are meant to
+# refuse new work: if they failed in a short stall, a lock would stay held and a job would run again.
 _STEPS_OF_HOLDERS: Final = frozenset({"release", "renew", "store", "ack", "fail", "extend"})
 _WARN_EVERY_S: Final = 60.0
 # For the runtime of each client: when each message was last a warning.
@@ -50,12 +50,11 @@ class Recipe(Stepping):
 
 def step_view(client: C, recipe: object, step: str) -> C:
     """Return the view for a step. Its events and spans have a name such as `WorkQueue.enqueue`."""
-    if client.options.fail_fast and step in _STEPS_OF_HOLDERS:
-        client = client.with_options(fail_fast=False)
-    if client.options.on_event is None:
+    if client.options.on_event is None and step not in _STEPS_OF_HOLDERS:
         return client
-    view = copy.copy(client)
-    view._dispatcher = copy.copy(client._dispatcher)
+    view = shallow_copy(client)
+    view._dispatcher = shallow_copy(client._dispatcher)
+    view._dispatcher.is_patient = step in _STEPS_OF_HOLDERS
     view._dispatcher.recipe = f"{type(recipe).__name__}.{step}"
     return view
 

@@ -1,0 +1,140 @@
+"""Chooses the link of each call. Nothing else does.
+
+The promise: the commands of one caller on one key run in the caller's order, whatever links they take.
+
+P1. A caller's next batch begins after the last one has ended. If that has left a write under way, the next one waits
+    for the write's reply, unless it follows on the same link (`abandoned`).
+P2. The calls of a round that go to one node take one link. A call whose key has an earlier call for another node stays
+    for a later round, and a replica gets no read in a slot that the batch writes.
+P3. If a call must wait for its shard, so do all of the batch's calls for that shard.
+P4. No retry overtakes a later call (`order`).
+
+link          for
+pinned        the calls of a watch
+borrowed      calls that block, and WATCH. If there is room, also calls that may break their link: those with a large
+              request, and those that have broken two links, as a reply beyond the server's output limit does
+committing    a write that replicas must confirm (`group_commit`)
+repetitions   reads that have lost one link
+shared        all others
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Final, Protocol
+
+from trivet_client.core import order
+from trivet_client.core.abandoned import Write
+from trivet_client.core.calls import Call, WaitCall
+from trivet_client.core.link import Link
+from trivet_client.core.machine import Machine
+from trivet_client.core.nodes import Node
+from trivet_client.options import Options
+from trivet_wire.addresses import Address
+
+# A server closes the connection at a request beyond its limit, which is at least this size.
+_LARGE_BYTES: Final = 1 << 20
+_LONGEST_PATIENCE_S: Final = 60.0
+
+
+class Pin(Protocol):
+    held: Link | None
+
+
+def usual_link(machine: Machine, address: Address, calls: Sequence[Call]) -> Link | None:
+    """Return the primary's shared link, or None if link_for() must look closer. Each plain call passes here."""
+    for call in calls:
+        if call.block_s or call.breaks or call.borrows or call.confirmation or len(call.request) > _LARGE_BYTES:
+            return None
+    return machine.nodes.at(address).shared_link()
+
+
+def link_for(node: Node, calls: Sequence[Call], options: Options, borrow: Callable[[Node], Link]) -> Link:
+    first = calls[0]
+    if first.confirmation is not None and len(first.request) <= _LARGE_BYTES:
+        return node.committing_link(first.confirmation.replicas)
+    if first.borrows or any(call.block_s for call in calls):
+        return borrow(node)
+    # At the limit, a large request gets one attempt on a link of others. Borrowers may block for ever.
+    is_apart = any(len(call.request) > _LARGE_BYTES and (call.breaks or node.has_room(1)) for call in calls)
+    if first.confirmation is not None:
+        return borrow(node) if is_apart else node.committing_link(first.confirmation.replicas)
+    broken = [call for call in calls if call.breaks and call.sent_to == node.address]
+    link = None
+    if is_apart or (any(call.breaks > 1 for call in broken) and node.has_room(2)):
+        link = borrow(node)
+    elif any(call.breaks > 1 or call.info.reads_only for call in broken):
+        link = node.link_for_repetitions()
+    if link is not None and broken:
+        node.retired.add(link)
+        if any(call.has_timed_out for call in broken):
+            # The node has answered the probe, so it was only slow. The same timeout would strike again.
+            link.allow_silence(min(options.retry_timeout_s / 2, _LONGEST_PATIENCE_S))
+    return link or node.shared_link()
+
+
+def earlier_writes(machine: Machine, calls: Sequence[Call], pin: Pin | None) -> list[Write]:
+    """Return the abandoned writes for which a new batch must wait (P1)."""
+    writes = (each for each in machine.nodes.abandoned.before(calls) if each.is_pending)
+    return [
+        each for each in writes if pin is not None or usual_link(machine, each.link.address, calls) is not each.link
+    ]
+
+
+def in_order(machine: Machine, calls: Sequence[Call], is_first_round: bool) -> Sequence[Call]:
+    """Return the calls of a pipeline that can be sent at the same time without overtaking each other (P2)."""
+    for call in calls:
+        if call.script is not None:
+            # After NOSCRIPT it would be too late: the following commands would have run.
+            call.send_source()
+    if is_first_round or not any(call.asking_at for call in calls):
+        return calls
+    target = machine.router.target
+    later: set[Call] = set()
+    for group in order.related(calls):
+        others = (index for index, call in enumerate(group) if index and target(call) != target(group[0]))
+        later.update(group[next(others, len(group)) :])
+    if isinstance(calls[-1], WaitCall) and len({target(call) for call in calls}) > 1:
+        order.give_up_wait(calls[-1])
+        later.add(calls[-1])
+    return [call for call in calls if call not in later]
+
+
+def by_replica(machine: Machine, calls: Sequence[Call], is_first_round: bool) -> dict[Address | None, list[Call]]:
+    """Give one replica of each shard the calls in slots that the batch only reads (P2). None gets the others."""
+    candidates = [machine.router.replicas_for(call) for call in calls]
+    on_primary = {call.slot for call, replicas in zip(calls, candidates, strict=True) if not replicas}
+    needs_primary = None in on_primary or bool(on_primary and not machine.clustered)
+    chosen: dict[tuple[Address, ...], Address | None] = {}
+    groups: dict[Address | None, list[Call]] = {}
+    for call, replicas in zip(calls, candidates, strict=True):
+        # The call keeps this mark, because the write that it must see can be missing from a later round.
+        call.primary_only = needs_primary or call.slot in on_primary
+        if not call.primary_only and replicas not in chosen:
+            chosen[replicas] = _choose_replica(machine, call, replicas, is_first_round)
+        groups.setdefault(None if call.primary_only else chosen[replicas], []).append(call)
+    return groups
+
+
+def link_to_replica(node: Node, calls: Sequence[Call], borrow: Callable[[Node, bool], Link]) -> Link:
+    return borrow(node, True) if any(call.block_s for call in calls) else node.shared_link(replica_reads=True)
+
+
+def _choose_replica(machine: Machine, call: Call, replicas: Sequence[Address], is_first_round: bool) -> Address | None:
+    """A repeated read goes to the primary, unless it would have to wait there."""
+    now = machine.host.now()
+    usable = [each for each in replicas if is_first_round and not machine.nodes.is_suspect(each, now)]
+    if not usable and machine.shards.obstacle(call):
+        usable = [each for each in replicas if machine.nodes.at(each).serves_reads(now)]
+    return machine.rng.choice(usable) if usable else None
+
+
+def held_back(machine: Machine, calls: Sequence[Call]) -> set[Call]:
+    """Return the calls that must wait for their shard (P3)."""
+    shards = machine.shards
+    causes = {shard.primary: shard.cause for shard in map(shards.obstacle, calls) if shard is not None}
+    held = {call for call in calls if shards.primary_of(call) in causes} if causes else set()
+    if any(call.block_s for call in calls if call not in held):
+        # The next round would begin only after that block.
+        return set()
+    for call in held:
+        call.last_cause = call.last_cause or causes[shards.primary_of(call)]
+    return held
