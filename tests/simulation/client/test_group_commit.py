@@ -54,19 +54,22 @@ async def test_waiters_at_the_limit_of_connections_delay_no_renewal(shell, trive
 
 @pytest.mark.parametrize("place", [0, 10, 20])
 async def test_a_group_takes_megabytes_and_an_oversized_job_harms_no_other(shell, trivet_sentinels, place):
+    async def timed(index):
+        # Only the delays give tasks of trio and threads a fixed order.
+        outcome = await after(index / 10_000, queue.enqueue, b"x" * (1_100_000 if index == place else 500_000))
+        return outcome, monotonic() - started_at
+
     async with connect(shell, trivet_sentinels) as client:
         await client.config_set("proto-max-bulk-len", "1mb")
         queue = shell.WorkQueue(client, "a", replicas=1)
         await queue.enqueue("first")
         async with trivet_sentinels.clients_slow(200):
-            started_at, sizes = monotonic(), [500_000] * 20
-            sizes.insert(place, 1_100_000)
-            # Only the delays give tasks of trio and threads a fixed order.
-            jobs = (partial(after, index / 10_000, queue.enqueue, b"x" * size) for index, size in enumerate(sizes))
-            receipts = await together(*jobs)
-            # The first job leaves alone, which takes a round trip. The transfer of the others can take 2.2 s.
-            assert monotonic() - started_at < 0.4 + 2.5
-    assert isinstance(receipts.pop(place), ClientError) and {each.replicas for each in receipts} == {1}
+            started_at = monotonic()
+            results = await together(*(partial(timed, index) for index in range(21)))
+    # The oversized job has up to five attempts, because the reset of a real socket can discard the server's reason.
+    assert isinstance(results.pop(place)[0], ClientError)
+    # The first job leaves alone, which takes a round trip. The transfer of the others can take 2.2 s.
+    assert all(receipt.replicas == 1 and duration_s < 0.4 + 2.5 for receipt, duration_s in results)
 
 
 @pytest.mark.parametrize("sizes", [(2_200_000, 1_100_000), (1_100_000, 2_200_000)], ids=["first", "last"])
