@@ -101,6 +101,23 @@ def test_the_record_of_another_shard_is_ignored(harness: SentinelHarness) -> Non
     assert decided(harness).version == 2
 
 
+@pytest.mark.parametrize("has_failed", [True, False])
+def test_a_node_that_may_have_joined_is_asked_only_if_the_primary_has_failed(harness, has_failed) -> None:
+    current = decided(harness)
+    push(harness, Request(current, Ballot(3, "n"), current.successor(FIRST, (FIRST, THIRD))))
+    harness.dead |= {REPLICA.host, *[PRIMARY.host] * has_failed}
+    harness.run(2000)
+    expected = harness.group.replicas[SECOND_REPLICA] if has_failed else None
+    assert select_replica(harness.sentinel, harness.group) is expected
+
+
+def test_a_member_need_not_wait_for_a_replica_that_loads_a_snapshot(harness: SentinelHarness) -> None:
+    harness.info[SECOND_REPLICA.host]["master_sync_arrived_offset"] = "1000"
+    harness.dead.add(PRIMARY.host)
+    harness.run(2000)
+    assert select_replica(harness.sentinel, harness.group) is harness.group.replicas[REPLICA]
+
+
 def test_only_a_member_with_its_data_is_selected(harness: SentinelHarness) -> None:
     harness.dead.add(PRIMARY.host)
     harness.run(2000)
