@@ -126,6 +126,19 @@ def test_the_primary_counts_as_down_a_second_after_it_follows_its_successor():
     assert harness.event_count("+sdown master") == 1
 
 
+@pytest.mark.parametrize("has_reconnected", [False, True])
+def test_a_final_point_counts_although_the_link_looks_sound_unless_the_primary_has_returned(has_reconnected):
+    """After a power failure of the primary, no packet tells the replica that its link is broken."""
+    harness = watching(UNLINKED if has_reconnected else {})
+    harness.group.settings.quorum = 2
+    lose_primary(harness)
+    for fields in ({}, RESTARTED):
+        harness.info[REPLICA.host] = {**OF_REPLICA, **fields}
+        harness.run(1500)
+    copy = copies.judge(harness.sentinel, harness.group, harness.group.replicas[REPLICA])
+    assert copy is (Copy.STALE if has_reconnected else Copy.CURRENT)
+
+
 def test_the_wait_names_the_command_that_accepts_the_loss():
     harness = watching(CASES["restarted"])
     lose_primary(harness)

@@ -37,7 +37,8 @@ def selected(harness):
     ids=["more data", "no more data", "working primary", "promoted already"],
 )
 def test_the_leader_waits_for_a_replica_that_loads_more_data(arrived_offset, of_first, has_failed, expected):
-    harness = with_second_replica(of_first, {**RESTARTED, "master_sync_arrived_offset": str(arrived_offset)})
+    loading = {**RESTARTED, "slave_repl_offset": "50", "master_sync_arrived_offset": str(arrived_offset)}
+    harness = with_second_replica(of_first, loading)
     if has_failed:
         lose_primary(harness)
     assert selected(harness) == expected
