@@ -197,3 +197,18 @@ def test_failover_works_while_a_restarted_primary_waits_for_replicas(simulate):
     demand(system, first, "FAILOVER")
     system.expect(lambda: second.is_primary, "the failover", 2000)
     check_all_have(system, b"kept")
+
+
+@pytest.mark.parametrize("index", [1, 2])
+def test_in_a_cluster_the_replica_with_the_newest_data_takes_over(simulate, index):
+    system = simulate(Deployment(2, 2, mode="async", sentinels=0, appendfsync="no", settings=UNSYNCED.settings))
+    primary, newest, other = (system.shards[0][each] for each in (0, index, 3 - index))
+    primary.storage.sync_all()
+    write(system, primary, "old")
+    demand(system, other, "CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong")
+    assert system.call(other, "CLIENT", "KILL", "TYPE", "master") == 1
+    write(system, primary, "new")
+    primary.lose_power(loses_all_unsynced=True)
+    primary.start()
+    system.world.run(500)
+    assert system.call(newest, "GET", KEY) == b"new"
