@@ -235,7 +235,8 @@ def test_a_promoted_replica_that_nobody_hears_asks_in_rounds_over_the_links_of_t
     for _ in range(25):
         cluster.run(10)
         new.handle_event(Tick())
-    assert requests(new) == 2 * 3
+    # Two voters in two rounds. The round at the promotion found their links up.
+    assert requests(new) == 2 * 2
 
 
 def test_a_primary_that_has_just_taken_over_waits_for_the_former_one_as_for_a_replica() -> None:
