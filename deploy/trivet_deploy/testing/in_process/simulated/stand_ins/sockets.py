@@ -34,6 +34,9 @@ _CONNECTING_S: Final = 0.0003
 # A client that tries again without sleeping would need thousands of attempts for each second. So they get slower.
 _QUICK_REFUSALS: Final = 100
 _SLOW_REFUSAL_S: Final = 0.01
+# What has arrived for the application and can be read at once, as in the receive buffer of TCP. Linux doubles this
+# number, and by default permits no greater one. The default of a pair differs between systems: macOS has 8 KB.
+_ARRIVED_BYTES: Final = 208 * 1024
 _COMMAND: Final = re.compile(rb"\*\d+\r\n\$")
 
 
@@ -117,6 +120,8 @@ def _connect_to_world(turns: Turns, sock: socket.socket, port: int) -> None:
     del _Servers.refusals[port]
     end = _WorldEnd(fileno=_make_pair(sock).detach())
     end.timeline = turns.timeline
+    _REAL.setsockopt(end, socket.SOL_SOCKET, socket.SO_SNDBUF, _ARRIVED_BYTES)
+    _REAL.setsockopt(sock, socket.SOL_SOCKET, socket.SO_RCVBUF, _ARRIVED_BYTES)
     source_port = clients.loopback.source_port()
     usage.addresses = (LOOPBACK, port), (LOOPBACK, source_port)
     turns.processes.connected(turns.process(), sock, source_port)
