@@ -1,0 +1,196 @@
+"""The checks can fail: they notice faults that are planted in the client, and those that release 0.9 has."""
+
+import asyncio
+import itertools
+import json
+
+import pytest
+
+from tests.releases.versions import ROOT, install, output_of
+from tests.simulation.client.combinations.activities import findings_of
+from tests.simulation.client.combinations.plan import Fault, Plan
+from tests.simulation.client.combinations.stage import CLIENT_NAME
+from trivet_client import BaseClient, Client, ClusterUnavailable, ConnectionLost, ServerError, Subscription
+from trivet_client.recipes import FencedLease, Lock, LockLost, WorkQueue
+
+SEEDS = 10
+# The first port of each simulation.
+URL = "redis://127.0.0.1:914"
+
+# Each fault replaces one call of a public method. It gets that call, as a function, and the method's object.
+
+
+async def never_returns(call, _):
+    await asyncio.Event().wait()
+
+
+async def takes_long(call, _):
+    await asyncio.sleep(1)
+    return await call()
+
+
+async def runs_twice(call, _):
+    await call()
+    return await call()
+
+
+async def does_not_run(call, _):
+    pass
+
+
+async def runs_later(call, _):
+    """The caller is cancelled, and the call waits on another connection."""
+    asyncio.get_running_loop().call_later(1.5, lambda: asyncio.ensure_future(call()))
+    raise TimeoutError
+
+
+def raises(error, has_run=False):
+    async def fault(call, _):
+        if has_run:
+            await call()
+        raise error
+
+    return fault
+
+
+async def returns_other_bytes(call, _):
+    await call()
+    return b"other"
+
+
+async def returns_nothing(call, _):
+    return []
+
+
+async def opens_connections(call, client):
+    await asyncio.gather(*(client.execute("BLPOP", "none", 0.1) for _ in range(20)))
+    return await call()
+
+
+async def forgets_a_connection(call, _):
+    other = Client.from_url(URL, client_name=CLIENT_NAME)
+    await other.ping()
+    asyncio.get_running_loop().call_later(1000, other.aclose)
+    return await call()
+
+
+async def frees_the_lock(call, lock):
+    """The server forgets the lock, which its holder does not notice."""
+    lease = await call()
+    async with Client.from_url(URL) as client:
+        await client.delete(f"lock:{{{lock.name}}}")
+    return lease
+
+
+async def returns_a_message_twice(call, subscription):
+    message = await call()
+
+    async def again(_):
+        del subscription.get_message
+        return message
+
+    subscription.get_message = again
+    return message
+
+
+async def reports_a_gap(call, subscription):
+    subscription.gaps += 1
+    return await call()
+
+
+CALLERS, LOCKERS, WAITERS = {"callers": 3}, {"lockers": 3}, {"waiters": 3}
+WORKERS, PRODUCERS, SUBSCRIBERS = {"workers": 2}, {"producers": 3}, {"subscribers": 2}
+REFUSED = ClusterUnavailable("planted")
+STALL = (Fault("stall", 0.1, 0.3),)
+# A finding, the activities, the method, its fault, and the rest of the plan.
+PLANTED = [
+    ("the application hangs", CALLERS, BaseClient, "rpush", never_returns, {}),
+    ("a command is slow on a healthy shard", CALLERS, BaseClient, "rpush", takes_long, {}),
+    ("a command gets an error from a healthy shard", CALLERS, BaseClient, "rpush", raises(ConnectionLost()), {}),
+    ("a read gives up before its timeout", CALLERS, BaseClient, "lrange", raises(REFUSED), {"faults": STALL}),
+    ("a read gets an error that no outage explains", CALLERS, BaseClient, "lrange", raises(ServerError()), {}),
+    ("a node has too many connections", CALLERS, BaseClient, "rpush", opens_connections, {}),
+    ("a connection outlasts its client", CALLERS, BaseClient, "rpush", forgets_a_connection, {}),
+    ("a call has run twice", CALLERS, BaseClient, "rpush", runs_twice, {}),
+    ("a call has not run", CALLERS, BaseClient, "rpush", does_not_run, {}),
+    ("a failed call has run", CALLERS, BaseClient, "rpush", raises(REFUSED, has_run=True), {}),
+    ("the steps of a caller have changed their order", CALLERS, BaseClient, "rpush", runs_later, {"cancel_share": 1}),
+    ("a caller misses its own write", CALLERS, BaseClient, "lrange", returns_nothing, {}),
+    ("a caller gets a wrong reply", {"readers": 3}, BaseClient, "get", returns_other_bytes, {}),
+    ("a caller gets a wrong reply", {"blockers": 2}, BaseClient, "blpop", returns_other_bytes, {}),
+    ("a lock has two holders", {"waiters": 10}, Lock, "acquire", frees_the_lock, {}),
+    ("a lease is lost without a cause", LOCKERS, FencedLease, "release", raises(LockLost(), has_run=True), {}),
+    ("a lock is held by nobody", LOCKERS, Lock, "__aexit__", does_not_run, {}),
+    ("a waiter does not get a lock", WAITERS, Lock, "__aexit__", does_not_run, {}),
+    ("a job runs twice without a cause", WORKERS, WorkQueue, "ack", does_not_run, {}),
+    ("a job is lost", WORKERS, WorkQueue, "enqueue", does_not_run, {}),
+    ("a job is lost", PRODUCERS, WorkQueue, "enqueue", does_not_run, {}),
+    ("a job is stored twice", PRODUCERS, WorkQueue, "enqueue", runs_twice, {}),
+    ("a refused job has run", WORKERS, WorkQueue, "enqueue", raises(REFUSED, has_run=True), {}),
+    ("a refused job has run", PRODUCERS, WorkQueue, "enqueue", raises(REFUSED, has_run=True), {}),
+    ("a message is missed without a gap", SUBSCRIBERS, Subscription, "get_message", runs_twice, {}),
+    ("a message comes twice or out of order", SUBSCRIBERS, Subscription, "get_message", returns_a_message_twice, {}),
+    ("a message is late on a healthy shard", SUBSCRIBERS, Subscription, "get_message", takes_long, {}),
+    ("a subscription has a gap on a healthy shard", SUBSCRIBERS, Subscription, "get_message", reports_a_gap, {}),
+    ("a subscription has stopped", SUBSCRIBERS, Subscription, "get_message", does_not_run, {}),
+]
+
+
+@pytest.mark.parametrize("row", PLANTED, ids=[f"{row[0]}-{next(iter(row[1]))}" for row in PLANTED])
+def test_a_planted_fault_is_found(monkeypatch, row):
+    finding, activities, owner, name, fault, rest = row
+    method = getattr(owner, name)
+
+    async def plant(self, *arguments, **options):
+        def call():
+            return method(self, *arguments, **options)
+
+        return await (fault(call, self) if next(calls) == seed % 3 else call())
+
+    monkeypatch.setattr(owner, name, plant)
+    for seed in range(SEEDS):
+        calls = itertools.count()
+        if any(finding in each for each in findings_of(Plan(activities=activities, **rest), seed)):
+            return
+    pytest.fail(f"no seed has found that {finding}")
+
+
+# A fault of release 0.9, its finding, and the arguments of a plan in which its features meet.
+OF_RELEASE = [
+    ("a busy loop", "a message is late", {"activities": {"subscribers": 6}, "message_bytes": 50_000, "turn_s": 0.1}),
+    (
+        "a cancelled lock",
+        "held by nobody after a cancellation",
+        {"activities": {"lockers": 6, "producers": 20}, "servers": "sentinels", "cancel_share": 0.5},
+    ),
+    (
+        "a release that fails fast",
+        "held by nobody after its release",
+        {"activities": {"lockers": 6}, "options": {"fail_fast": True}, "faults": [("stall", 0.9, 3.5)]},
+    ),
+    (
+        "an acknowledgement that fails fast",
+        "a job runs twice",
+        {"activities": {"workers": 4}, "options": {"fail_fast": True}, "faults": [("stall", 0.4, 3.5)]},
+    ),
+    (
+        "an oversized job",
+        "an oversized job is slow",
+        {"activities": {"producers": 5}, "servers": "sentinels", "oversized_at": 0, "delay_s": 0.1},
+    ),
+]
+SEARCH = """
+import json, sys
+sys.path.append(sys.argv[1])
+from tests.simulation.client.combinations.activities import findings_of
+from tests.simulation.client.combinations.plan import Fault, Plan
+
+for name, finding, arguments in json.loads(sys.argv[2]):
+    plan = Plan(**arguments | {"faults": [Fault(*each) for each in arguments.get("faults", ())]})
+    assert any(finding in each for seed in range(30) for each in findings_of(plan, seed)), f"no seed has found {name}"
+"""
+
+
+@pytest.mark.release
+def test_the_faults_of_release_0_9_are_found():
+    output_of(*install("0.9").python, "-c", SEARCH, ROOT, json.dumps(OF_RELEASE))

@@ -1,0 +1,25 @@
+"""The client keeps its promises when its features meet. `--trivet-seeds 2000` runs more seeds."""
+
+import pytest
+
+from tests.simulation.client.combinations.activities import findings_of
+from tests.simulation.client.combinations.plan import draw_plan
+from tests.support.amount import scaled
+
+
+def check(seed):
+    plan = draw_plan(seed)
+    findings = findings_of(plan, seed)
+    assert not findings, "\n".join([*(f"{finding}, {details}" for finding, details in findings.items()), str(plan)])
+
+
+@pytest.mark.long
+@pytest.mark.trivet_seeds(scaled(48))
+def test_combinations(trivet_seed):
+    check(trivet_seed)
+
+
+@pytest.mark.release
+@pytest.mark.trivet_seeds(scaled(600))
+def test_further_combinations(trivet_seed):
+    check(10_000 + trivet_seed)
