@@ -233,7 +233,7 @@ class Waiters(Lockers):
         self._name = stage.name("wanted")
 
     async def run(self):
-        await together(partial(self.task, beats=1), *[self.task] * (self.tasks - 1))
+        await together(partial(self.task, beats=2), *[self.task] * (self.tasks - 1))
 
     async def task(self, beats=0):
         await self.stage.beats(random.choice((1, 1, 2)))
@@ -369,7 +369,8 @@ class Subscribers(Activity):
 
     def _publish_all(self):
         """It runs in a thread, so that a busy event loop does not slow it down."""
-        with connect(Shell("sync"), self.stage.servers, retry_lost="never", retry_timeout_s=60).blocking as client:
+        with connect(Shell("sync"), self.stage.servers, retry_timeout_s=60).blocking as repeating:
+            client = repeating.with_options(retry_lost="never")
             time.sleep(BEAT_S)
             for _ in range(self._ROUNDS):
                 began_at = monotonic()
@@ -445,6 +446,42 @@ class Subscribers(Activity):
                 latest, latest_gaps = number, gaps
 
 
+class Loaders(Activity):
+    """All tasks ask a cache for the same key. If the one that loads is cancelled, it gives its lease to the next."""
+
+    def __init__(self, stage, tasks):
+        super().__init__(stage, tasks)
+        self._name = stage.name("pages")
+
+    async def run(self):
+        self._cache = self.recipe(
+            "Cache",
+            self._name,
+            ttl_s=_LONG_TTL_S,
+            lease_s=_LONG_TTL_S,
+            early_reload=0,
+            wait_timeout_s=20,
+            server_timeout_s=5,
+        )
+        for key in range(2):
+            began_at, loads = monotonic(), []
+            await together(*[partial(self.task, key, loads)] * self.tasks)
+            # In an outage, a cache goes on without its servers.
+            if not self.stage.troubled_s(began_at):
+                self.stage.expect(len(loads) <= 1, "a value is loaded twice")
+                self.stage.expect(monotonic() - began_at < 20, "a cache waits for a load that nobody runs")
+
+    async def task(self, key, loads):
+        async def load():
+            await self.stage.beats(1)
+            loads.append(key)
+            return key
+
+        await self.stage.beats(1)
+        _, value = await self.stage.call("a cache", BOTH, partial(self._cache.get_or_load, key, load))
+        self.stage.expect(value in (None, key), "a caller gets a wrong reply", value)
+
+
 class Readers(Activity):
     """Many large replies are due at once. Each must reach its own caller."""
 
@@ -487,5 +524,5 @@ class Blockers(Activity):
 
 _BY_NAME = {
     kind.__name__.lower(): kind
-    for kind in (Callers, Lockers, Waiters, Workers, Producers, Subscribers, Readers, Blockers)
+    for kind in (Callers, Lockers, Waiters, Workers, Producers, Subscribers, Loaders, Readers, Blockers)
 }

@@ -11,6 +11,7 @@ OPTIONS = {
     "fail_fast": (False, True),
     "fail_fast_after_s": (1.0, 0.2),
     "max_connections_per_node": (1024, 1024, 4, 8),
+    "max_waiting_calls": (100_000,) * 5 + (3,),
     "response_timeout_s": (5.0, 5.0, 1.5),
     "health_check_interval_s": (0, 0, 0, 0.3),
     "read_from_replicas": (False, False, True),
@@ -24,6 +25,7 @@ ACTIVITIES = {
     "workers": (2, 4),
     "producers": (5, 20),
     "subscribers": (2, 6),
+    "loaders": (2, 5),
     "readers": (3, 12),
     "blockers": (2, 6),
 }

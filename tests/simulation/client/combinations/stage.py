@@ -156,7 +156,8 @@ class Stage:
         self.expect(self.troubled_s(began_at, shards), f"{what} gets an error from a healthy shard", repr(error))
         is_of_outage = isinstance(error, ClusterUnavailable | ConnectionLost)
         self.expect(is_of_outage, f"{what} gets an error that no outage explains", repr(error))
-        is_early = monotonic() - began_at < RETRY_TIMEOUT_S and not self.plan.options.get("fail_fast")
+        is_patient = self.plan.options.keys().isdisjoint(("fail_fast", "max_waiting_calls"))
+        is_early = is_patient and monotonic() - began_at < RETRY_TIMEOUT_S
         may_be_lost = isinstance(error, ConnectionLost) and (may_stay_lost or not self.plan.sync)
         self.expect(may_be_lost or not is_early, f"{what} gives up before its timeout", repr(error))
 

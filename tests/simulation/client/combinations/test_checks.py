@@ -3,6 +3,8 @@
 import asyncio
 import itertools
 import json
+from contextlib import suppress
+from functools import partial
 
 import pytest
 
@@ -11,41 +13,41 @@ from tests.simulation.client.combinations.activities import findings_of
 from tests.simulation.client.combinations.plan import Fault, Plan
 from tests.simulation.client.combinations.stage import CLIENT_NAME
 from trivet_client import BaseClient, Client, ClusterUnavailable, ConnectionLost, ServerError, Subscription
-from trivet_client.recipes import FencedLease, Lock, LockLost, WorkQueue
+from trivet_client.recipes import Cache, FencedLease, Lock, LockLost, WorkQueue
 
 SEEDS = 10
 # The first port of each simulation.
 URL = "redis://127.0.0.1:914"
 
-# Each fault replaces one call of a public method. It gets that call, as a function, and the method's object.
+# Each fault replaces one call of a public method. It gets that call as a `partial`, with the method's object first.
 
 
-async def never_returns(call, _):
+async def never_returns(call):
     await asyncio.Event().wait()
 
 
-async def takes_long(call, _):
+async def takes_long(call):
     await asyncio.sleep(1)
     return await call()
 
 
-async def runs_twice(call, _):
+async def runs_twice(call):
     await call()
     return await call()
 
 
-async def does_not_run(call, _):
+async def does_not_run(call):
     pass
 
 
-async def runs_later(call, _):
+async def runs_later(call):
     """The caller is cancelled, and the call waits on another connection."""
     asyncio.get_running_loop().call_later(1.5, lambda: asyncio.ensure_future(call()))
     raise TimeoutError
 
 
 def raises(error, has_run=False):
-    async def fault(call, _):
+    async def fault(call):
         if has_run:
             await call()
         raise error
@@ -53,37 +55,38 @@ def raises(error, has_run=False):
     return fault
 
 
-async def returns_other_bytes(call, _):
+async def returns_other_bytes(call):
     await call()
     return b"other"
 
 
-async def returns_nothing(call, _):
+async def returns_nothing(call):
     return []
 
 
-async def opens_connections(call, client):
+async def opens_connections(call):
+    client = call.args[0]
     await asyncio.gather(*(client.execute("BLPOP", "none", 0.1) for _ in range(20)))
     return await call()
 
 
-async def forgets_a_connection(call, _):
+async def forgets_a_connection(call):
     other = Client.from_url(URL, client_name=CLIENT_NAME)
     await other.ping()
     asyncio.get_running_loop().call_later(1000, other.aclose)
     return await call()
 
 
-async def frees_the_lock(call, lock):
+async def frees_the_lock(call):
     """The server forgets the lock, which its holder does not notice."""
     lease = await call()
     async with Client.from_url(URL) as client:
-        await client.delete(f"lock:{{{lock.name}}}")
+        await client.delete(f"lock:{{{call.args[0].name}}}")
     return lease
 
 
-async def returns_a_message_twice(call, subscription):
-    message = await call()
+async def returns_a_message_twice(call):
+    subscription, message = call.args[0], await call()
 
     async def again(_):
         del subscription.get_message
@@ -93,8 +96,19 @@ async def returns_a_message_twice(call, subscription):
     return message
 
 
-async def reports_a_gap(call, subscription):
-    subscription.gaps += 1
+async def loads_in_any_case(call):
+    await call.args[-1]()
+    return await call()
+
+
+async def forgets_its_lease(call):
+    with suppress(TimeoutError):
+        async with asyncio.timeout(21):
+            await call.func(*call.args[:-1], asyncio.Event().wait)
+
+
+async def reports_a_gap(call):
+    call.args[0].gaps += 1
     return await call()
 
 
@@ -128,6 +142,9 @@ PLANTED = [
     ("a job is stored twice", PRODUCERS, WorkQueue, "enqueue", runs_twice, {}),
     ("a refused job has run", WORKERS, WorkQueue, "enqueue", raises(REFUSED, has_run=True), {}),
     ("a refused job has run", PRODUCERS, WorkQueue, "enqueue", raises(REFUSED, has_run=True), {}),
+    ("a value is loaded twice", {"loaders": 2}, Cache, "get_or_load", loads_in_any_case, {}),
+    ("a cache waits for a load that nobody runs", {"loaders": 2}, Cache, "get_or_load", forgets_its_lease, {}),
+    ("a caller gets a wrong reply", {"loaders": 2}, Cache, "get_or_load", returns_other_bytes, {}),
     ("a message is missed without a gap", SUBSCRIBERS, Subscription, "get_message", runs_twice, {}),
     ("a message comes twice or out of order", SUBSCRIBERS, Subscription, "get_message", returns_a_message_twice, {}),
     ("a message is late on a healthy shard", SUBSCRIBERS, Subscription, "get_message", takes_long, {}),
@@ -142,10 +159,8 @@ def test_a_planted_fault_is_found(monkeypatch, row):
     method = getattr(owner, name)
 
     async def plant(self, *arguments, **options):
-        def call():
-            return method(self, *arguments, **options)
-
-        return await (fault(call, self) if next(calls) == seed % 3 else call())
+        call = partial(method, self, *arguments, **options)
+        return await (fault(call) if next(calls) == seed % 3 else call())
 
     monkeypatch.setattr(owner, name, plant)
     for seed in range(SEEDS):
