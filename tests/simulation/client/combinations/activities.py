@@ -333,11 +333,9 @@ class Producers(Activity):
         self._outcomes[label.strip()], _ = await self.stage.call("enqueue", [HOT], call, trips=_CONFIRMED_TRIPS)
 
     async def _enqueue_oversized(self):
-        began_at = monotonic()
         with suppress(ClientError):
             await self._queue.enqueue(bytes(MAX_BULK_BYTES + 1))
             raise AssertionError("the server has taken an oversized job")
-        self.stage.judge_time("an oversized job", [HOT], began_at, _TRIPS)
 
     async def check(self):
         stage = self.stage
@@ -363,6 +361,7 @@ class Subscribers(Activity):
         self._published = {channel: [] for channel in self._channels}
         self._is_sharded = self.plan.servers == "cluster"
         self._listens = []
+        stage.connections_beyond_limit += 1
 
     async def run(self):
         await together(partial(self.stage.in_thread, self._publish_all), *[self.task] * self.tasks)

@@ -100,7 +100,7 @@ def draw_plan(seed):
         job_bytes=rng.choice((SMALL_BYTES, SMALL_BYTES, 60_000)),
         message_bytes=rng.choice((SMALL_BYTES, 50_000)),
         oversized_at=rng.choice((None, None, 0, rng.random())),
-        has_large_job=rng.random() < 0.3,
+        has_large_job=rng.random() < 0.5,
         cancel_share=rng.choice((0, 0.2, 0.5)) * is_async,
         turn_s=rng.choice((0, 0, 0, 0.05, 0.1)) * is_async,
         delay_s=rng.choice((0, 0, 0.002, 0.02, 0.1)),

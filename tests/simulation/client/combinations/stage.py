@@ -83,6 +83,8 @@ class Stage:
         self.trip_s = 2 * plan.delay_s + 3 * plan.turn_s + 0.003
         # The activities add how many bytes they can have under way, and how many connections they need for themselves.
         self.bulk_bytes = self.own_connections = 0
+        # The specification lets these open even at `max_connections_per_node`.
+        self.connections_beyond_limit = 0
         self.are_faults_over = False
         self._troubles = []
         self._has_moved_slot = False
@@ -142,14 +144,10 @@ class Stage:
         except ClientError as error:
             self.judge_error(what, shards, began_at, error)
             outcome = Outcome.NOT_RUN if isinstance(error, ClusterUnavailable) else Outcome.LOST
-        if trips is not None and outcome is Outcome.DONE:
-            self.judge_time(what, shards, began_at, trips)
+        if trips is not None and outcome is Outcome.DONE and not self.troubled_s(began_at, shards):
+            took_s, limit_s = monotonic() - began_at, self.limit_s(trips)
+            self.expect(took_s <= limit_s, f"{what} is slow on a healthy shard", f"{took_s:.3f} s, not {limit_s:.3f} s")
         return outcome, result
-
-    def judge_time(self, what, shards, began_at, trips):
-        took_s, limit_s = monotonic() - began_at, self.limit_s(trips)
-        is_explained = took_s <= limit_s or self.troubled_s(began_at, shards)
-        self.expect(is_explained, f"{what} is slow on a healthy shard", f"{took_s:.3f} s, not {limit_s:.3f} s")
 
     def judge_error(self, what, shards, began_at, error, *, may_stay_lost=False):
         """With `sync`, the client fetches a lost reply, unless it `may_stay_lost` like that of WAIT."""
@@ -219,7 +217,7 @@ class Stage:
             await anyio.lowlevel.checkpoint()
 
     def _check_connections(self):
-        limit = self.plan.options.get("max_connections_per_node", math.inf)
+        limit = self.plan.options.get("max_connections_per_node", math.inf) + self.connections_beyond_limit
         allowed, peak = min(limit, _SHARED_CONNECTIONS + self.own_connections), self._connections.peak
         self.expect(max(peak.values()) <= allowed, "a node has too many connections", f"{peak}, not {allowed}")
         self.expect(not self._connections.open(), "a connection outlasts its client")

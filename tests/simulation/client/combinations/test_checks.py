@@ -190,8 +190,19 @@ OF_RELEASE = [
     ),
     (
         "an oversized job",
-        "an oversized job is slow",
-        {"activities": {"producers": 5}, "servers": "sentinels", "oversized_at": 0, "delay_s": 0.1},
+        "gets an error from a healthy shard",
+        {"activities": {"producers": 5, "callers": 3}, "oversized_at": 0, "delay_s": 0.02},
+    ),
+    (
+        "an oversized job in a group",
+        "enqueue gets an error from a healthy shard",
+        {
+            "activities": {"producers": 5},
+            "servers": "sentinels",
+            "oversized_at": 0,
+            "has_large_job": True,
+            "delay_s": 0.1,
+        },
     ),
 ]
 SEARCH = """

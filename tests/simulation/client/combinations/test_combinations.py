@@ -15,11 +15,11 @@ def check(seed):
 
 @pytest.mark.long
 @pytest.mark.trivet_seeds(scaled(48))
-def test_combinations(trivet_seed):
+def test_seeds(trivet_seed):
     check(trivet_seed)
 
 
 @pytest.mark.release
 @pytest.mark.trivet_seeds(scaled(600))
-def test_further_combinations(trivet_seed):
+def test_further_seeds(trivet_seed):
     check(10_000 + trivet_seed)
