@@ -361,10 +361,18 @@ class Subscribers(Activity):
         self._published = {channel: [] for channel in self._channels}
         self._is_sharded = self.plan.servers == "cluster"
         self._listens = []
+        self._have_all_left = False
         stage.connections_beyond_limit += 1
 
     async def run(self):
-        await together(partial(self.stage.in_thread, self._publish_all), *[self.task] * self.tasks)
+        await together(partial(self.stage.in_thread, self._publish_all), self._subscribe_all)
+
+    async def _subscribe_all(self):
+        try:
+            await super().run()
+        finally:
+            # Nothing cancels a thread, so the publisher would otherwise outlast a run that has raised an exception.
+            self._have_all_left = True
 
     def _publish_all(self):
         """It runs in a thread, so that a busy event loop does not slow it down."""
@@ -376,6 +384,8 @@ class Subscribers(Activity):
                 self._publish(client, b"", self.plan.message_bytes)
                 time.sleep(max(0, began_at + 0.08 - monotonic()))
             while not self.stage.are_faults_over or len(self._listens) < self.tasks:
+                if self._have_all_left:
+                    return
                 time.sleep(BEAT_S)
             client.refresh_topology()
             while not self._publish(client, b"last", SMALL_BYTES):
