@@ -3,7 +3,7 @@
 import random
 import time
 from collections import Counter
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from time import monotonic
 
@@ -333,7 +333,9 @@ class Producers(Activity):
         self._outcomes[label.strip()], _ = await self.stage.call("enqueue", [HOT], call, trips=_CONFIRMED_TRIPS)
 
     async def _enqueue_oversized(self):
-        with suppress(ClientError):
+        # At the limit of connections, the specification lets this job break one that other callers use.
+        is_at_limit = self.stage.may_reach_limit(further=1 + self.plan.has_large_job)
+        with self.stage.trouble([HOT]) if is_at_limit else nullcontext(), suppress(ClientError):
             await self._queue.enqueue(bytes(MAX_BULK_BYTES + 1))
             raise AssertionError("the server has taken an oversized job")
 

@@ -127,6 +127,19 @@ class Stage:
                 total_s += min(now, ended_at) - max(since, each.began_at) + 1e-9
         return total_s
 
+    @contextlib.contextmanager
+    def trouble(self, shards):
+        """The block is a fault of these shards."""
+        self._troubles.append(trouble := Trouble(frozenset(shards), monotonic()))
+        yield
+        trouble.ended_at = monotonic()
+
+    def may_reach_limit(self, further):
+        """Return whether the activities can leave no room for this many further connections to a node."""
+        # One place is kept for ordinary calls, and one for confirmed steps.
+        needed = 2 + self.own_connections + self.connections_beyond_limit + further
+        return needed > self.plan.options.get("max_connections_per_node", math.inf)
+
     def limit_s(self, trips):
         """Return the time for this many round trips, behind all the data that the application has under way."""
         return trips * self.trip_s + self.bulk_bytes / _TURN_BYTES * (2 * self.plan.turn_s + 0.002)
@@ -241,9 +254,8 @@ class Stage:
             primary = self._primary_of(hot)
             is_local = fault.kind in ("silence", "cut") and not self._has_moved_slot
             spares_cold = is_local and primary != self._primary_of(cold)
-            self._troubles.append(trouble := Trouble(frozenset([HOT]) if spares_cold else BOTH, monotonic()))
-            self._cause(fault, primary, hot)
-            trouble.ended_at = monotonic()
+            with self.trouble([HOT] if spares_cold else BOTH):
+                self._cause(fault, primary, hot)
             # A handover loses no write.
             has_failed_over = fault.kind != "handover" and self._primary_of(hot).port != primary.port
             self.may_have_lost_writes |= not self.plan.sync and (has_failed_over or fault.kind == "kill")
