@@ -445,9 +445,16 @@ class Subscribers(Activity):
                 late_s <= limit_s, "a message is late on a healthy shard", f"{late_s:.3f} s, not {limit_s:.3f} s"
             )
 
+    def _is_in_asynchronous_failover(self, at):
+        return self.stage.has_changed_primary and not self.plan.sync and self.stage.troubled_s(at, until=at)
+
     async def check(self):
         for channel, subscribed_at, received in self._listens:
-            owed = {n for n, (at, _, is_done) in enumerate(self._published[channel]) if is_done and at > subscribed_at}
+            published = self._published[channel]
+            owed = {number for number, (at, _, is_done) in enumerate(published) if is_done and at > subscribed_at}
+            if received and self._is_in_asynchronous_failover(subscribed_at):
+                # The publisher can still reach the former primary. This subscription has had no break to report.
+                owed -= {n for n in range(received[0][0]) if self._is_in_asynchronous_failover(published[n][0])}
             latest, latest_gaps = -1, 0
             for number, _, gaps in received:
                 told = f"{number} after {latest} in {channel}"

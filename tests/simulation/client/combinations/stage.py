@@ -78,7 +78,7 @@ class Stage:
         self.plan, self.servers, self.shell = plan, servers, Shell(plan.shell)
         # The sentence of each broken promise, with the details of its first case.
         self.findings = {}
-        self.may_have_lost_writes = False
+        self.has_changed_primary = self.may_have_lost_writes = False
         # One request and its reply. The event loop needs a turn each to write, to read, and to wake the caller.
         self.trip_s = 2 * plan.delay_s + 3 * plan.turn_s + 0.003
         # The activities add how many bytes they can have under way, and how many connections they need for themselves.
@@ -118,13 +118,13 @@ class Stage:
         left_s = count * BEAT_S - (monotonic() - self._began_at) % BEAT_S
         await anyio.sleep(left_s + random.choice((0, 0, random.uniform(0, self.trip_s))))
 
-    def troubled_s(self, since, shards=BOTH):
+    def troubled_s(self, since, shards=BOTH, until=None):
         """Return for how long faults have concerned these shards since a moment, with the client's time to recover."""
-        now, total_s = monotonic(), 0
+        until, total_s = until or monotonic(), 0
         for each in self._troubles:
             ended_at = each.ended_at + self._recovery_s()
-            if each.shards & set(shards) and since <= ended_at:
-                total_s += min(now, ended_at) - max(since, each.began_at) + 1e-9
+            if each.shards & set(shards) and since <= ended_at and each.began_at <= until:
+                total_s += min(until, ended_at) - max(since, each.began_at) + 1e-9
         return total_s
 
     @contextlib.contextmanager
@@ -256,8 +256,10 @@ class Stage:
             spares_cold = is_local and primary != self._primary_of(cold)
             with self.trouble([HOT] if spares_cold else BOTH):
                 self._cause(fault, primary, hot)
+            has_changed = self._primary_of(hot).port != primary.port
+            self.has_changed_primary |= has_changed
             # A handover loses no write.
-            has_failed_over = fault.kind != "handover" and self._primary_of(hot).port != primary.port
+            has_failed_over = has_changed and fault.kind != "handover"
             self.may_have_lost_writes |= not self.plan.sync and (has_failed_over or fault.kind == "kill")
 
     def _cause(self, fault, primary, key):
