@@ -189,7 +189,7 @@ class Stage:
             async with asyncio.timeout(None) as scope:
                 yield partial(_calling_at, awaits, lambda: scope.reschedule(monotonic() + delay_s))
         except TimeoutError as error:
-            if isinstance(error, ClientError):
+            if isinstance(error, ClientError) or not scope.expired():
                 raise
 
     # The run.

@@ -43,7 +43,8 @@ async def does_not_run(call):
 async def runs_later(call):
     """The caller is cancelled, and the call waits on another connection."""
     asyncio.get_running_loop().call_later(1.5, lambda: asyncio.ensure_future(call()))
-    raise TimeoutError
+    while True:  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
 
 
 def raises(error, has_run=False):

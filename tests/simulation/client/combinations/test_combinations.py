@@ -6,6 +6,8 @@ from tests.simulation.client.combinations.activities import findings_of
 from tests.simulation.client.combinations.plan import draw_plan
 from tests.support.amount import scaled
 
+FIRST_SEEDS = 48
+
 
 def check(seed):
     plan = draw_plan(seed)
@@ -14,7 +16,7 @@ def check(seed):
 
 
 @pytest.mark.long
-@pytest.mark.trivet_seeds(scaled(48))
+@pytest.mark.trivet_seeds(scaled(FIRST_SEEDS))
 def test_seeds(trivet_seed):
     check(trivet_seed)
 
@@ -22,4 +24,4 @@ def test_seeds(trivet_seed):
 @pytest.mark.release
 @pytest.mark.trivet_seeds(scaled(600))
 def test_further_seeds(trivet_seed):
-    check(10_000 + trivet_seed)
+    check(FIRST_SEEDS + trivet_seed)
