@@ -59,8 +59,8 @@ class Recovery:
         # How long this node has waited for replicas, up to the monotonic time `counted_at_ms`.
         self.waited_ms: int = 0
         self.counted_at_ms: int = 0
-        # The replicas that have refused to send their data.
-        self.refused: set[str] = set()
+        # The failed attempts to copy, by the replica's name. A refusal uses up all.
+        self.attempts: dict[str, int] = {}
         # The replicas that wait because their data may be newer, by name.
         self.offers: dict[str, Offer] = {}
         # The name of the replica whose data this node copies, its offset, and how long this node has tried to reach it.

@@ -3,7 +3,7 @@
 import attrs
 import pytest
 
-from tests.simulation.operating import KEY, TICK_MS, between, demand, logged_at, pipeline
+from tests.simulation.operating import KEY, TICK_MS, between, demand, logged_at, pipeline, run_until_logged
 from trivet_deploy.internal.selftest.system import Deployment
 
 pytestmark = pytest.mark.long
@@ -212,3 +212,21 @@ def test_in_a_cluster_the_replica_with_the_newest_data_takes_over(simulate, inde
     primary.start()
     system.world.run(500)
     assert system.call(newest, "GET", KEY) == b"new"
+
+
+@pytest.mark.parametrize("is_for_good", [False, True])
+def test_a_replica_that_was_out_of_reach_and_asks_again_gets_one_more_attempt(simulate, is_for_good):
+    """A firewall can stop only the primary's connections. Then clients must not wait without end."""
+    system = simulate(UNSYNCED)
+    primary, replica = system.nodes
+    write(system, primary, "old")
+    primary.storage.sync_all()
+    write(system, primary, "new")
+    primary.lose_power(loses_all_unsynced=True)
+    unblock = system.world.network.block([(primary.address, replica.address)], replica.port)
+    primary.start()
+    run_until_logged(system, primary, "it cannot be reached")
+    if not is_for_good:
+        unblock()
+    assert system.call(primary, "GET", KEY, limit_ms=15_000) == (b"old" if is_for_good else b"new")
+    assert len(logged_at(primary, "Taking the newer data")) == 2

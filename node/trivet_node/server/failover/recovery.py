@@ -41,8 +41,9 @@ from trivet_node.server.state import Server
 from trivet_wire.promotion import STEPPED_DOWN
 from trivet_wire.units import MS_PER_S
 
-# How long a replica may refuse connections.
+# How long a replica may be out of reach in an attempt. If it asks again, a partition may have ended, or be one-way.
 _PATIENCE_MS: Final = 5000
+_COPY_ATTEMPTS_MAX: Final = 2
 _TICK_MAX_MS: Final = 300
 # For so long after an empty start, this node gives up its own writes for the data of a replica.
 _EMPTY_START_MS: Final = 10_000
@@ -219,7 +220,7 @@ def _is_newer(server: Server, offer: Offer) -> bool:
     """The replica alone knows whether its data descend from those of this node. If not, it refuses."""
     history, recovery = server.replication.history, server.replication.recovery
     end = recovery.torn_offset + 1 if recovery.torn_id else history.previous_end
-    if offer.name() in recovery.refused or offer.next_offset <= end:
+    if recovery.attempts.get(offer.name(), 0) >= _COPY_ATTEMPTS_MAX or offer.next_offset <= end:
         return False
     return not history.can_continue(offer.replication_id, offer.next_offset)
 
@@ -286,7 +287,7 @@ def refused(server: Server) -> None:
     """Continue with the old data, because the replica has refused PSYNC. Do nothing without a recovery."""
     recovery = server.replication.recovery
     if server.role.is_recovering():
-        _log_failure(server, recovery, "it does not send them")
+        _note_failure(server, recovery, "it does not send them", _COPY_ATTEMPTS_MAX)
         _wait_again(server, recovery)
 
 
@@ -315,14 +316,14 @@ def _is_over(server: Server, recovery: Recovery, link: PrimaryLinkState) -> bool
     if link.state >= TRANSFER:
         recovery.unreached_ms = 0
     elif recovery.unreached_ms >= _PATIENCE_MS:
-        _log_failure(server, recovery, f"it cannot be reached for {_PATIENCE_MS} ms")
+        _note_failure(server, recovery, f"it cannot be reached for {_PATIENCE_MS} ms", 1)
         return True
     return False
 
 
-def _log_failure(server: Server, recovery: Recovery, reason: str) -> None:
+def _note_failure(server: Server, recovery: Recovery, reason: str, used_attempts: int) -> None:
     server.log.warning(f"Continuing without the data of replica {recovery.source}: {reason}")
-    recovery.refused.add(recovery.source)
+    recovery.attempts[recovery.source] = recovery.attempts.get(recovery.source, 0) + used_attempts
 
 
 def end(server: Server) -> None:
