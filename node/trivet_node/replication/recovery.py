@@ -63,7 +63,6 @@ class Recovery:
         self.attempts: dict[str, int] = {}
         # The replicas that wait because their data may be newer, by name.
         self.offers: dict[str, Offer] = {}
-        # The name of the replica whose data this node copies, its offset, and how long this node has tried to reach it.
-        self.source: str = ""
-        self.offset: int = 0
+        # The data that this node copies or has last copied, and how long it has tried to reach their replica.
+        self.source: Offer = Offer("", 0, b"", 0)
         self.unreached_ms: int = 0

@@ -62,8 +62,7 @@ class Role:
 
     def keep_primary(self, cause: Cause) -> None:
         """Stay the replica of the same primary, from now on for another cause."""
-        assert self.is_replica
-        self._assert_valid(False, cause)
+        assert self.is_replica and not self._in_cluster
         self.cause = cause
         self._changes.report()
 

@@ -158,7 +158,57 @@ def test_a_primary_that_has_stepped_down_waits_for_the_sentinels(simulate, fault
     if gone is leader:
         assert promoted_at(former) == [] and system.call(replica, "DBSIZE") == KEYS
     else:
-        assert len(promoted_at(former)) == len(logged_at(former, "MASTER MODE enabled")) == 1
+        ordered_ms = max(time_ms for each in system.sentinels for time_ms in logged_at(each, "+selected-slave master"))
+        assert [time_ms > ordered_ms for time_ms in promoted_at(former)] == [True]
+
+
+def test_a_primary_that_sentinels_promote_again_finishes_its_copy(simulate):
+    """The replica has restarted before a sentinel has seen its promotion, so it is stale. But it has the newest data."""
+    system = prepared(simulate, SNAPSHOTS)
+    former, replica = system.nodes
+    demand(system, replica, "SAVE")
+    # Sentinels would wait for a node that has received a whole snapshot.
+    demand(system, replica, "CONFIG", "SET", "rdb-key-save-delay", 300_000)
+    demand(system, replica, "CONFIG", "REWRITE")
+    restart_with_slow_copy(system)
+    run_until_logged(system, former, STEPS_DOWN)
+    replica.kill()
+    system.world.after(1200, replica.start)
+    system.expect(lambda: system.info(former)["role"] == "master", "the promotion")
+    assert "recovery_source" in system.info(former)
+    assert not any(b"replicaof" in data for data in former.storage.files().values())
+    system.expect(lambda: logged_at(former, "Taken the newer data"), "the end of the copy", 60_000)
+    assert check_nothing_is_lost(system, {}) is former
+
+
+def test_the_time_of_a_long_load_does_not_make_the_replica_stale_for_the_next_leader(simulate):
+    system = simulate(SNAPSHOTS)
+    former, replica = system.nodes
+    write(system, "old")
+    demand(system, former, "SAVE")
+    write(system, "first")
+    system.world.run(2000)
+    former.settings["key-load-delay"] = COPY_MS * 1000 // KEYS
+    former.kill()
+    former.start()
+    run_until_logged(system, former, STEPS_DOWN)
+    (leader,) = [each for each in system.sentinels if logged_at(each, "+elected-leader")]
+    leader.kill()
+    system.expect(lambda: replica.is_primary, "the promotion", 7000)
+    leader.start()
+    assert check_nothing_is_lost(system, {}, 2 * KEYS) is replica
+
+
+def test_the_primary_does_not_step_down_for_a_replica_that_has_lost_its_data(simulate):
+    system = prepared(simulate, attrs.evolve(SNAPSHOTS, sentinels=0))
+    primary, replica = system.nodes
+    restart_with_slow_copy(system)
+    copied_id = system.info(primary)["recovery_replid"]
+    as_replica = ("REPLCONF", "listening-port", replica.port, "ip-address", replica.address)
+    assert "taking newer data" in str(pipeline(system, primary, as_replica, ("PSYNC", "?", -1))[1])
+    assert system.info(primary)["recovery_replid"] == copied_id
+    order = (("CLIENT", "SETNAME", "sentinel-0123abcd-cmd"), ("FAILOVER", "TO", replica.address, replica.port))
+    assert "copies newer data" in str(pipeline(system, primary, *order)[1])
 
 
 def test_sentinel_failover_during_the_copy_loses_nothing(simulate):

@@ -72,14 +72,17 @@ def replicaof(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def _become_primary(server: Server, client: Client) -> None:
-    # For sentinels, a node that takes newer data is a primary already. Only an operator cuts its copy short.
-    goes_on_recovering = client.is_sentinel() and server.role.is_recovering()
-    if client.is_sentinel() and server.role.is_replica and not goes_on_recovering:
+    if client.is_sentinel() and recovery.is_copying(server):
+        # Only an operator cuts the copy short. If this node has stepped down, it is now the primary that copies again.
+        roles.keep_primary(server, Cause.RECOVERY)
+        client.order = b""
+        client.reply.ok()
+        return
+    if client.is_sentinel() and server.role.is_replica:
         promotion.check_order(server, client)
     client.order = b""
-    if not goes_on_recovering:
-        require_loaded(server)
-    if not synchronous.promote(server) and server.role.is_replica and not goes_on_recovering:
+    require_loaded(server)
+    if not synchronous.promote(server) and server.role.is_replica:
         server.log.notice(f"MASTER MODE enabled (user request from '{_describe(client)}')")
         roles.become_primary(server, Cause.REPLICAOF)
         recovery.end(server)

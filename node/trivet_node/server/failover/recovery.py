@@ -1,4 +1,4 @@
-"""A restarted primary takes newer data from its replicas before it serves clients.
+"""Outside a cluster, a restarted primary takes newer data from its replicas before it serves clients.
 
 A primary that was killed can load older data than it has sent to its replicas: an old snapshot, or an append-only file
 whose end was not on disk. In Redis, the replicas then delete their newer data to follow it. Here:
@@ -20,7 +20,6 @@ A primary that has lost all its files looks new, so it serves at once. Only othe
     save_only_copy()     this node takes them as above. If it has served other data for long, the replica keeps them
 
 The data of an earlier primary are better than none. This node takes them too, until a replica brings its own.
-In a cluster, the replica takes over instead (cluster/confirmation.py).
 """
 
 from typing import Final
@@ -36,7 +35,7 @@ from trivet_node.replication.replicas import Replica
 from trivet_node.replication.role import Cause
 from trivet_node.server.connections import pause
 from trivet_node.server.failover import promotion, roles
-from trivet_node.server.replication.sentinels import report_handover
+from trivet_node.server.replication.sentinels import report_change, report_handover
 from trivet_node.server.state import Server
 from trivet_wire.promotion import STEPPED_DOWN
 from trivet_wire.units import MS_PER_S
@@ -58,10 +57,8 @@ def begin(server: Server, torn_point: HistoryPoint | None = None) -> None:
     `torn_point` is the last known point of data that has further writes. This node was still a replica at that point.
     """
     wait_ms = server.config.replica_recovery_wait
-    if wait_ms == 0 or server.cluster is not None or server.role.is_replica:
-        return
-    if server.replication.divergence:
-        # No replica continues this data.
+    # No replica continues data that have diverged.
+    if wait_ms == 0 or server.cluster is not None or server.role.is_replica or server.replication.divergence:
         return
     recovery = Recovery()
     recovery.state = WAITS_FOR_REPLICAS
@@ -87,18 +84,15 @@ def note_empty_start(server: Server, is_continued: bool) -> None:
 def expect_replicas(server: Server) -> None:
     """Let clients wait if this primary has just started empty. A sentinel usually connects sooner than a replica."""
     start = server.replication.empty_start
-    if start is None or start.attempts != 0 or is_under_way(server) or server.synchronous.in_sync.members():
-        return
-    if _is_young(server, start):
+    is_new = start is not None and start.attempts == 0 and _is_young(server, start)
+    if is_new and not is_under_way(server) and not _is_known_by_id(server):
         begin(server)
 
 
 def mention_own_data(server: Server, handshake: Handshake) -> None:
-    """A cluster knows an emptied primary by its ID, and an in-sync set by its data ID."""
+    """Tell the primary in the handshake whose data this replica has."""
     link = server.role.link
-    if link is None or server.cluster is not None or server.synchronous.in_sync.members():
-        return
-    if server.replication.divergence or _is_empty(server):
+    if link is None or _is_known_by_id(server) or server.replication.divergence or _is_empty(server):
         return
     if server.replication.source == link.name():
         history = server.replication.history
@@ -113,10 +107,9 @@ def mention_own_data(server: Server, handshake: Handshake) -> None:
 def save_only_copy(server: Server, replica: Replica, offer: Offer) -> None:
     """Raise CommandError if the replica has data that this primary had before it started empty."""
     history, start = server.replication.history, server.replication.empty_start
-    if server.cluster is not None or server.synchronous.in_sync.members():
-        return
     has_substitute = start is not None and start.has_substitute
-    if not has_substitute and any(history.can_continue(name, offer.next_offset) for name in replica.own_ids):
+    is_follower = not has_substitute and any(history.can_continue(name, offer.next_offset) for name in replica.own_ids)
+    if _is_known_by_id(server) or is_follower:
         return
     if start is not None and offer.name() not in start.served and server.config.replica_recovery_wait != 0:
         if replica.own_ids:
@@ -157,6 +150,11 @@ def _may_give_up_data(server: Server, start: EmptyStart, offer: Offer) -> bool:
     return _is_young(server, start) or _is_empty(server)
 
 
+def _is_known_by_id(server: Server) -> bool:
+    """A cluster knows an emptied primary by its ID, and an in-sync set by its data ID."""
+    return server.cluster is not None or len(server.synchronous.in_sync.members()) != 0
+
+
 def _is_empty(server: Server) -> bool:
     return server.keyspace.size() == 0 and not server.search.catalog.has_indexes()
 
@@ -174,10 +172,7 @@ def keep_only_copy(server: Server) -> None:
 
 
 def may_keep_torn_point(server: Server) -> bool:
-    """Return whether other nodes need the offset of torn data, to decide who has the newest.
-
-    A primary outside a cluster decides that itself, and starts a new history.
-    """
+    """Others need the offset of torn data to find the newest. A primary outside a cluster finds those itself."""
     return (server.role.is_replica or server.cluster is not None) and server.config.replication_mode == "async"
 
 
@@ -191,6 +186,12 @@ def is_under_way(server: Server) -> bool:
     return server.replication.recovery.state != INACTIVE
 
 
+def is_copying(server: Server) -> bool:
+    """Return whether this node takes the newer data of a replica. It may have stepped down meanwhile."""
+    recovery, link = server.replication.recovery, server.role.link
+    return recovery.state == TAKES_DATA and link is not None and link.name() == recovery.source.name()
+
+
 def take_newer_data(server: Server, offer: Offer, is_torn: bool) -> bool:
     """Start to take the data of a replica that has sent PSYNC, if they are newer. Return whether it must wait.
 
@@ -202,10 +203,9 @@ def take_newer_data(server: Server, offer: Offer, is_torn: bool) -> bool:
         if offer.port != 0:
             recovery.offers[offer.name()] = offer
         return True
-    if recovery.state != WAITS_FOR_REPLICAS or offer.port == 0 or server.role.is_replica:
-        return False
-    if server.replication.is_empty_since_start():
-        # There is no history to continue. save_only_copy() decides.
+    # After an empty start, there is no history to continue, and save_only_copy() decides.
+    is_waiting = recovery.state == WAITS_FOR_REPLICAS and server.role.is_primary
+    if not is_waiting or offer.port == 0 or server.replication.is_empty_since_start():
         return False
     recovery.offers.pop(offer.name(), None)
     if not _is_newer(server, offer):
@@ -235,14 +235,12 @@ def _take_best_offer(server: Server, recovery: Recovery) -> bool:
 
 def _take(server: Server, recovery: Recovery, offer: Offer) -> None:
     history = server.replication.history
-    name = offer.name()
-    recovery.state, recovery.source, recovery.offset = TAKES_DATA, name, offer.next_offset - 1
-    recovery.offers[name] = offer
     _count_time(server, recovery)
-    recovery.unreached_ms = 0
+    recovery.state, recovery.source, recovery.unreached_ms = TAKES_DATA, offer, 0
+    recovery.offers[offer.name()] = offer
     server.log.warning(
-        f"Replica {name} is at offset {recovery.offset}, but this primary has loaded data of offset {history.offset}. "
-        "Taking the newer data before clients are served"
+        f"Replica {offer.name()} is at offset {offer.next_offset - 1}, but this primary has loaded data of offset "
+        f"{history.offset}. Taking the newer data before clients are served"
     )
     if not recovery.torn_id:
         # Nothing was written since the start, so the data is still at this point of the old history.
@@ -256,9 +254,9 @@ def tick(server: Server) -> None:
     if recovery.state == INACTIVE:
         return
     _count_time(server, recovery)
-    link = server.replication.primary_link
+    link = server.role.link
     has_waited = recovery.waited_ms >= server.config.replica_recovery_wait
-    if link is not None and recovery.state == TAKES_DATA and not _is_over(server, recovery, link):
+    if link is not None and is_copying(server) and not _is_over(server, recovery, link):
         if has_waited and server.role.is_recovering():
             report_handover(server)
     elif server.role.is_recovering():
@@ -270,16 +268,17 @@ def tick(server: Server) -> None:
 def step_down(server: Server, client: Client, target: str) -> None:
     """Answer FAILOVER during a copy. Always raises CommandError, because this node cannot promote the target itself.
 
-    It has served nothing, so a sentinel may promote any replica with the newest data. Clients go on waiting until the
-    sentinel disconnects them, because they would read old data.
+    The copy would replace its data anyway, so any replica with the newest data may take over. The copy goes on, and
+    clients wait until the sentinel disconnects them, because they would read old data.
     """
-    offers = server.replication.recovery.offers
-    newest_offset = max(offer.next_offset for offer in offers.values())
+    offers, source = server.replication.recovery.offers, server.replication.recovery.source
+    newest_offset = max(offer.next_offset for offer in [source, *offers.values()])
     if not client.is_sentinel() or target not in offers or offers[target].next_offset < newest_offset:
         raise CommandError(b"ERR This master copies newer data. Only sentinels can promote a replica that has them.")
     server.log.warning(f"The sentinels replace this primary by replica {target}, so that no client waits for the copy")
     server.replication.has_newer_replica = True
     roles.keep_primary(server, Cause.REPLICAOF)
+    report_change(server)
     raise CommandError(STEPPED_DOWN.encode())
 
 
@@ -294,7 +293,7 @@ def refused(server: Server) -> None:
 def _wait_again(server: Server, recovery: Recovery) -> None:
     """End an attempt to copy. The other replicas were refused meanwhile, and may have more."""
     recovery.state, recovery.waited_ms = WAITS_FOR_REPLICAS, 0
-    del recovery.offers[recovery.source]
+    del recovery.offers[recovery.source.name()]
     roles.become_primary(server, Cause.RECOVERY)
 
 
@@ -309,8 +308,9 @@ def _count_time(server: Server, recovery: Recovery) -> None:
 
 def _is_over(server: Server, recovery: Recovery, link: PrimaryLinkState) -> bool:
     """Return whether this node has the newer data, or gives up."""
-    if link.state == CONNECTED and server.replication.applied_offset() >= recovery.offset:
-        server.log.warning(f"Taken the newer data of replica {recovery.source}, up to offset {recovery.offset}")
+    name, offset = recovery.source.name(), recovery.source.next_offset - 1
+    if link.state == CONNECTED and server.replication.applied_offset() >= offset:
+        server.log.warning(f"Taken the newer data of replica {name}, up to offset {offset}")
         recovery.torn_id = b""
         return True
     if link.state >= TRANSFER:
@@ -322,13 +322,13 @@ def _is_over(server: Server, recovery: Recovery, link: PrimaryLinkState) -> bool
 
 
 def _note_failure(server: Server, recovery: Recovery, reason: str, used_attempts: int) -> None:
-    server.log.warning(f"Continuing without the data of replica {recovery.source}: {reason}")
-    recovery.attempts[recovery.source] = recovery.attempts.get(recovery.source, 0) + used_attempts
+    name = recovery.source.name()
+    server.log.warning(f"Continuing without the data of replica {name}: {reason}")
+    recovery.attempts[name] = recovery.attempts.get(name, 0) + used_attempts
 
 
 def end(server: Server) -> None:
     """Serve clients in the present role. Do nothing without a recovery."""
-    if server.replication.recovery.state == INACTIVE:
-        return
-    server.replication.recovery = Recovery()
-    pause.unpause(server, BY_RECOVERY)
+    if is_under_way(server):
+        server.replication.recovery = Recovery()
+        pause.unpause(server, BY_RECOVERY)

@@ -71,9 +71,10 @@ def become_replica(server: Server, host: str, port: int, cause: Cause, shard_id:
 
 
 def keep_primary(server: Server, cause: Cause) -> None:
-    """Stay the replica of the current primary for good, although this node may have meant to take only newer data."""
+    """Stay the replica of the current primary, from now on for `cause`. RECOVERY means: only until the copy ends."""
     server.role.keep_primary(cause)
-    server.replication.empty_start = None
+    if cause is not Cause.RECOVERY:
+        server.replication.empty_start = None
     _update_setting(server)
 
 
@@ -156,9 +157,9 @@ def _finish_change(server: Server, step: str) -> None:
 
 
 def _update_setting(server: Server) -> None:
-    """Let `replicaof` name the role that a restart must find. A cluster has nodes.conf, and a recovery is brief."""
-    link = server.role.link
-    if server.role.cause is not Cause.CLUSTER and server.role.cause is not Cause.RECOVERY:
+    """Let `replicaof` name the role that a restart must find. A cluster has nodes.conf for that."""
+    link = server.role.reported_link()
+    if server.role.cause is not Cause.CLUSTER:
         server.config.replicaof = None if link is None else (link.host, link.port)
 
 

@@ -6,7 +6,7 @@ from trivet_node.replication.primary_link import CONNECTED, TRANSFER, PrimaryLin
 from trivet_node.replication.replicas import Replica
 from trivet_node.replication.role import Cause
 from trivet_node.server.checks import count_good_replicas
-from trivet_node.server.failover import promotion
+from trivet_node.server.failover import promotion, recovery
 from trivet_node.server.replication import witnesses
 from trivet_node.server.replication.divergence import info_text
 from trivet_node.server.state import Server
@@ -54,8 +54,8 @@ def replication_info(server: Server) -> list[tuple[str, str]]:
 
 def _recovery_fields(server: Server) -> list[tuple[str, str]]:
     replication = server.replication
-    if server.role.is_recovering():
-        source = replication.recovery.offers[replication.recovery.source]
+    if recovery.is_copying(server):
+        source = replication.recovery.source
         replication_id = source.replication_id.decode("latin-1")
         return [("recovery_source", info_text(source.name())), ("recovery_replid", info_text(replication_id))]
     if replication.waiting_replica is None or server.role.is_replica:

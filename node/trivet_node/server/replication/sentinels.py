@@ -6,7 +6,7 @@ from trivet_wire.pushes import CHANGE_PREFIX, HANDOVER_PREFIX, HELLO_CHANNEL
 
 
 def report_change(server: Server) -> None:
-    """Call this when a replica has connected or has taken over. The sentinels of a cluster poll it instead."""
+    """Call this when a replica has connected or this node has stepped down. A cluster's sentinels poll instead."""
     if server.cluster is None and HELLO_CHANNEL.encode() in server.pubsub.channels.subscribers:
         deliver(server, HELLO_CHANNEL.encode(), CHANGE_PREFIX + server.run_id.encode())
 

@@ -12,7 +12,6 @@ from trivet_node.replication.handshake import (
     HandshakeError,
     ReplicaIdentity,
 )
-from trivet_node.replication.recovery import TAKES_DATA
 from trivet_node.replication.replicas import Replica
 from trivet_node.server.failover import failover, recovery
 from trivet_node.server.state import Server
@@ -37,7 +36,7 @@ def new_handshake(server: Server) -> Handshake:
         "" if server.cluster is None else server.cluster.state.myself.primary_id,
     )
     purpose = FAILOVER if failover.is_under_way(server) else b""
-    if server.replication.recovery.state == TAKES_DATA:
+    if recovery.is_copying(server):
         purpose = RECOVERY
     if not purpose and server.replication.history.has_torn_end():
         purpose = TORN
