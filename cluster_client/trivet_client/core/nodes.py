@@ -1,6 +1,6 @@
 """The links to each server.
 
-shared      one for each purpose; all ordinary calls use it at the same time. Confirmed writes have their own
+shared      one for each purpose; all ordinary calls use it at the same time. Confirmed and large writes have others
 borrowed    for one caller at a time: blocking commands, searches, WATCH, WAIT. Limited, and used again
 dedicated   for one owner until it closes: the feed of all subscriptions, and raw connections
 
@@ -83,9 +83,9 @@ class Node:
         self.address = address
         self.round_trip = round_trip
         self.links: dict[Link, None] = {}
-        # By whether they read from a replica. The link for repetitions has the key None. Those for confirmed writes
-        # have `(replicas,)`, because a WAIT for too many replicas must not delay other writes.
-        self._shared: dict[bool | tuple[int] | None, Link] = {}
+        # By whether they read from a replica. The link for repetitions has the key None. Those of link_for_writes()
+        # have its arguments, because a WAIT for too many replicas must not delay other writes.
+        self._shared: dict[bool | tuple[int, int] | None, Link] = {}
         # Opened links for borrowers, those of them that are not ready or that nobody uses, and links that wait to open.
         self.lent: set[Link] = set()
         self._opening: set[Link] = set()
@@ -130,16 +130,20 @@ class Node:
                 cache.track(link)
         return link
 
+    def link_for_writes(self, replicas: int, size_class: int) -> Link | None:
+        """Return the link for writes of this size that this many replicas must confirm, or None at the limit."""
+        self._has_confirmed_writes |= replicas > 0
+        link = self._shared.get((replicas, size_class))
+        if link is None or self._close_if_stale(link):
+            # The first link for confirmed writes takes the place that is kept for it. One must remain for borrowers.
+            if not self.has_room((not replicas or bool(self._for_writes(1))) + (not self.lent)):
+                return None
+            link = self._shared[replicas, size_class] = self.dedicated_link()
+        return link
+
     def committing_link(self, replicas: int) -> Link:
         """Return the link for a write that this many replicas must confirm. At the limit, it has other uses too."""
-        self._has_confirmed_writes = True
-        link = self._shared.get((replicas,))
-        if link is None or self._close_if_stale(link):
-            # The first such link takes the place that is kept for it. One place must remain for borrowers.
-            if not self.has_room(bool(others := self._committing()) + (not self.lent)):
-                return others[0] if others else self.shared_link()
-            link = self._shared[replicas,] = self.dedicated_link()
-        return link
+        return self.link_for_writes(replicas, 0) or next(iter(self._for_writes(1)), None) or self.shared_link()
 
     def link_for_repetitions(self) -> Link | None:
         """Return a second shared link, for calls that may have broken the first, or None at the limit."""
@@ -212,8 +216,8 @@ class Node:
             self._check_timeout(link, now)
         self._drop_unused(now)
         is_tracking = self._nodes.cache is not None and self.is_listed and False in self._shared
-        is_late = any(link.late_s(now) >= SUSPECT_AFTER_S for link in (*self._opening, *self._committing()))
-        pause_s = _UNUSED_S if self.spare or self._committing() else math.inf
+        is_late = any(link.late_s(now) >= SUSPECT_AFTER_S for link in (*self._opening, *self._for_writes()))
+        pause_s = _UNUSED_S if self.spare or self._for_writes() else math.inf
         if is_tracking or is_late or any(link.is_blocked for link in self.lent):
             self.send_heartbeat(now)
             pause_s = HEARTBEAT_S
@@ -227,12 +231,12 @@ class Node:
         self._opening.discard(link)
         self._open_waiting()
 
-    def _committing(self) -> list[Link]:
-        return [link for key, link in self._shared.items() if isinstance(key, tuple)]
+    def _for_writes(self, least_replicas: int = 0) -> list[Link]:
+        return [link for key, link in self._shared.items() if isinstance(key, tuple) and key[0] >= least_replicas]
 
     def _free(self) -> int:
         """Return how many further links the limit allows, besides those whose places are kept. It can be negative."""
-        kept = (False not in self._shared) + (self._has_confirmed_writes and not self._committing())
+        kept = (False not in self._shared) + (self._has_confirmed_writes and not self._for_writes(1))
         return self._options.max_connections_per_node - kept - len(self.links) + len(self._waiting)
 
     def _new_link(self, purpose: Purpose) -> Link:
@@ -294,7 +298,7 @@ class Node:
         if now - self.left_at >= _LEAVING_S:
             self.is_listed, self.left_at = False, math.inf
             self._close_blocked(ConnectionError("the node has left the topology"))
-        unused = [*self.spare, *(self._committing() if self.is_listed else self._shared.values())]
+        unused = [*self.spare, *(self._for_writes() if self.is_listed else self._shared.values())]
         unused = [link for link in unused if now - link.heard_at >= _UNUSED_S]
         unused += [link for link in self.links if link not in self.lent and link in self.retired]
         drained = [link for link in self._draining if link not in self._nodes.abandoned.links]

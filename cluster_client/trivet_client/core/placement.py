@@ -11,8 +11,9 @@ P4. No retry overtakes a later call (`order`).
 
 link          for
 pinned        the calls of a watch
-borrowed      calls that block, and WATCH. If there is room, also calls that may break their link: those with a large
-              request, and those that have broken two links, as a reply beyond the server's output limit does
+borrowed      calls that block, and WATCH. Also calls that have broken two links, as a reply beyond the server's output
+              limit does
+large         requests above 1 MB, which the server may refuse by closing the link. Each power of two has its own
 committing    a write that replicas must confirm (`group_commit`)
 repetitions   reads that have lost one link
 shared        all others
@@ -53,15 +54,21 @@ def link_for(node: Node, calls: Sequence[Call], options: Options, borrow: Callab
         return node.committing_link(first.confirmation.replicas)
     if first.borrows or any(call.block_s for call in calls):
         return borrow(node)
-    # At the limit, a large request gets one attempt on a link of others. Borrowers may block for ever.
-    is_apart = any(len(call.request) > _LARGE_BYTES and (call.breaks or node.has_room(1)) for call in calls)
-    if first.confirmation is not None:
-        return borrow(node) if is_apart else node.committing_link(first.confirmation.replicas)
     broken = [call for call in calls if call.breaks and call.sent_to == node.address]
+    is_repeated = any(call.breaks > 1 for call in broken)
+    replicas = 0 if first.confirmation is None else first.confirmation.replicas
     link = None
-    if is_apart or (any(call.breaks > 1 for call in broken) and node.has_room(2)):
+    if (size := max(len(call.request) for call in calls)) > _LARGE_BYTES:
+        # A link for each caller would fill the server's memory with buffers. Its limit is mostly a power of two.
+        if not is_repeated and (shared := node.link_for_writes(replicas, (size - 1).bit_length())):
+            return shared
+        if not broken:
+            # Borrowers may block for ever. So at the limit, a large request gets one attempt on a link of others.
+            return node.committing_link(replicas) if replicas else node.shared_link()
         link = borrow(node)
-    elif any(call.breaks > 1 or call.info.reads_only for call in broken):
+    elif is_repeated and node.has_room(2):
+        link = borrow(node)
+    elif is_repeated or any(call.info.reads_only for call in broken):
         link = node.link_for_repetitions()
     if link is not None and broken:
         node.retired.add(link)

@@ -150,3 +150,13 @@ async def test_large_requests_pass_at_the_limit_and_break_at_most_one_shared_lin
     async with connect(shell, trivet_server, max_connections_per_node=2, on_event=events.append) as client:
         await together(write, partial(client.blpop, "list", 60))
     assert most_links() == 2
+
+
+@pytest.mark.parametrize("is_step", [False, True])
+async def test_a_crowd_of_large_requests_shares_one_link(shell, trivet_sentinels, most_links, is_step):
+    """The server keeps a buffer for each connection, which counts towards `maxmemory`."""
+    async with connect(shell, trivet_sentinels) as client:
+        write = shell.WorkQueue(client, "a", replicas=1).enqueue if is_step else partial(client.set, "a")
+        async with trivet_sentinels.clients_slow(5):
+            assert all(await together(*(partial(write, bytes(1_100_000 + number)) for number in range(6))))
+    assert most_links() == 2
