@@ -88,3 +88,17 @@ async def test_other_tasks_run_while_a_server_never_pauses(shell, redis, monkeyp
         assert await client.mget(["a"] * 100) == [VALUE] * 100
     # A tick can read too, and trio runs the tasks of a turn in any order.
     assert max(sizes) < 1_200_000
+
+
+async def test_other_tasks_run_while_the_replies_take_long_to_process(shell, redis, monkeypatch):
+    def received(link, data, receive=Link.received):
+        pieces[-1] += 1
+        # A piece with thousands of small messages takes this long.
+        time.sleep(0.03)
+        receive(link, data)
+
+    pieces = [0]
+    monkeypatch.setattr(Link, "received", received)
+    async with shell.Client(HOST, **redis[1]["plain"]) as client, in_each_turn(lambda: pieces.append(0)):
+        assert await client.mget(["a"] * 40) == [VALUE] * 40
+    assert max(pieces) <= 12

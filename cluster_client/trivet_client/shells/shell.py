@@ -4,8 +4,8 @@ Promises about order:
 
 - The requests of one turn of the event loop leave in one write. A lone caller's request leaves at once.
 - Before a request is sent on an idle link, the link reads. So a connection that the server has closed loses no command.
-- A readable socket is read until it is empty, or has given _TURN_BYTES. With one piece in each turn, a busy event loop
-  would fall behind the server, which closes a connection at its output limit.
+- A readable socket is read until it is empty, within _TURN_BYTES and _TURN_S. With one piece in each turn, a busy
+  event loop would fall behind the server, which closes a connection at its output limit.
 - Before a tick, the links read. So a reply that has arrived while the application was busy is no timeout.
 
 All work on the machine passes apply(). A signal handler can raise an exception anywhere in it, as Ctrl-C does, and
@@ -46,6 +46,8 @@ MachineMaker = Callable[[Host], Machine]
 _RECEIVE_BYTES: Final = 65536
 # About as much as the system keeps for one socket. A server that never pauses must not keep the event loop for ever.
 _TURN_BYTES: Final = 4 << 20
+# That many bytes of small messages take seconds, in which no lease would be renewed.
+_TURN_S: Final = 0.03
 _WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 SHELLS: Final["weakref.WeakSet[Shell]"] = weakref.WeakSet()
 # The links with TLS that a thread is opening. The process waits about a second for them when it exits.
@@ -274,7 +276,7 @@ class Shell(ABC):
 
     def _read(self, channel: Channel, *, seeks_end: bool = False) -> None:
         """Give the link what has arrived. With `seeks_end`, also find a close that follows the last bytes."""
-        link, left_bytes = channel.link, _TURN_BYTES
+        link, left_bytes, ends_at = channel.link, _TURN_BYTES, math.inf
         while not link.is_closed:
             try:
                 data = channel.sock.recv(_RECEIVE_BYTES)
@@ -289,8 +291,11 @@ class Shell(ABC):
                 return
             link.received(data)
             left_bytes -= len(data)
-            may_have_more = seeks_end or len(data) >= channel.full_piece_bytes
-            if not may_have_more or left_bytes <= 0 or link.is_closed or not channel.probe(0):
+            if not seeks_end:
+                if len(data) < channel.full_piece_bytes:
+                    return
+                ends_at = min(ends_at, link.heard_at + _TURN_S)
+            if left_bytes <= 0 or link.is_closed or self.now() >= ends_at or not channel.probe(0):
                 return
 
     def _flush(self) -> None:
