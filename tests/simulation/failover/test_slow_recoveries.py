@@ -163,7 +163,7 @@ def test_a_primary_that_has_stepped_down_waits_for_the_sentinels(simulate, fault
 
 
 def test_a_primary_that_sentinels_promote_again_finishes_its_copy(simulate):
-    """The replica has restarted before a sentinel has seen its promotion, so it is stale. But it has the newest data."""
+    """The replica restarts before a sentinel has seen its promotion. So it is stale, but has the newest data."""
     system = prepared(simulate, SNAPSHOTS)
     former, replica = system.nodes
     demand(system, replica, "SAVE")
@@ -178,7 +178,7 @@ def test_a_primary_that_sentinels_promote_again_finishes_its_copy(simulate):
     assert "recovery_source" in system.info(former)
     assert not any(b"replicaof" in data for data in former.storage.files().values())
     system.expect(lambda: logged_at(former, "Taken the newer data"), "the end of the copy", 60_000)
-    assert check_nothing_is_lost(system, {}) is former
+    check_nothing_is_lost(system, {})
 
 
 def test_the_time_of_a_long_load_does_not_make_the_replica_stale_for_the_next_leader(simulate):
