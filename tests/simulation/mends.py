@@ -58,7 +58,8 @@ class Mend:
     """Without it, `owner.name` is `stand_in`, and a failure begins with `damage`.
 
     `also` are further such triples, where a mend has a second line of defence. To save time, only seeds run whose plans
-    have all `needs`: a mode, a topology, workloads, and faults.
+    have all `needs`: a mode, a topology, workloads, and faults. A "plain" plan is quick, and has few faults that could
+    get in the way. Choose the needs so that at least one run in twenty fails.
     """
 
     owner: object
@@ -74,8 +75,12 @@ class Mend:
 
     def concerns(self, plan):
         facts = {plan.shape.mode, ("one primary", "one shard", "shards")[min(2, plan.shape.shards)], *plan.workloads}
-        facts |= {fact for fault in plan.faults for fact in (fault.kind, f"{fault.kind} at {fault.step}")}
-        facts |= {f"lasting {fault.kind}" for fault in plan.faults if fault.is_permanent}
+        for fault in plan.faults:
+            # Most steps are reached only once, so that a fault which waits for a later time rarely strikes.
+            names = [fault.kind, *[f"{fault.kind} at {fault.step}"] * (fault.occurrence == 0)]
+            facts |= {*names, *(f"{'lasting' if fault.is_permanent else 'brief'} {name}" for name in names)}
+        is_plain = len(plan.faults) <= 5 and plan.shape.shipped is None and "large values" not in facts
+        facts |= {"plain" if is_plain else "not plain"}
         facts |= {"sentinels" if plan.shape.sentinels else "no sentinels", f"{plan.shape.replicas} replicas"}
         facts |= {f"{plan.shape.shards} shards", "files" if plan.shape.has_files else "no files"}
         facts |= {"sessions" if plan.has_sessions else "no sessions"}
@@ -98,14 +103,18 @@ MENDS = {
         "unknown_to",
         returning([]),
         "not healed",
-        ("shards", "abandon at slot move: the target has the keys on disk, and is about to save its claim"),
+        (
+            "plain",
+            "sync",
+            "lasting abandon at slot move: the target has the keys on disk, and is about to save its claim",
+        ),
     ),
     "a slot without an owner": Mend(
         abandoned_slots,
         "abandoned",
         returning(0),
         "not healed",
-        ("shards", "abandon at key move: the target has run SETSLOT NODE"),
+        ("plain", "sentinels", "lasting abandon at key move: the target has run SETSLOT NODE"),
     ),
     "a late RESTORE": Mend(
         fencing,
@@ -113,7 +122,7 @@ MENDS = {
         returning(b""),
         # The old value overwrites a newer one, or brings back what was deleted or popped.
         ("lost write", "not linearizable", "popped twice"),
-        ("sync", "shards", "isolate at key move: MIGRATE is about to send the keys"),
+        ("plain", "sync", "lasting isolate at key move: MIGRATE is about to send the keys"),
     ),
     "CLIENT REPLY OFF": Mend(Client, "omit_reply", returning(None), "lost write", ("sync", "silent", "isolate")),
     "active too early": Mend(
@@ -121,10 +130,14 @@ MENDS = {
         "proposes_end",
         returning(False),
         "false promise",
-        ("sync", "mode switch", "stop sentinels at sync: the primary proposes a configuration"),
+        ("plain", "mode switch", "stop sentinels at sync: the primary proposes a configuration"),
     ),
     "readers on a former primary": Mend(
-        record, "close_stray_clients", returning(None), "reader on a replica", ("sync", "one primary", "failover")
+        record,
+        "close_stray_clients",
+        returning(None),
+        "reader on a replica",
+        ("plain", "sync", "one primary", "failover"),
     ),
     "expired data": Mend(
         checks, "_replicate_expiry", returning(None), "expired data returns", ("sync", "different clocks", "field-ttl")
@@ -142,7 +155,7 @@ MENDS = {
         "belongs_elsewhere",
         returning(False),
         ("needless loss", "not healed"),
-        (*WATCHED, "shards", "other shard", "slow snapshots"),
+        (*WATCHED, "plain", "1 replicas", "other shard", "slow snapshots"),
         ((copies, "judge", returning(Copy.CURRENT)), UNCHECKED_ORDERS),
     ),
     "a replica in its first copy": Mend(
@@ -193,7 +206,7 @@ MENDS = {
         "tick",
         tick_without_more_time,
         "waited 120 s in vain for the end of the slot moves",
-        ("sync", "lasting distant replica"),
+        ("plain", "sync", "lasting distant replica"),
         ((slot_export, "_PAUSES_MAX", 0),),
     ),
     "a slot that a replaced primary has left": Mend(
@@ -201,7 +214,7 @@ MENDS = {
         "awaits_successor",
         returning(False),
         "needless loss",
-        ("async", "shards", "abandon at slot move: the target has reserved an epoch"),
+        ("plain", "async", "sentinels", "brief abandon at slot move: the target has reserved an epoch"),
     ),
     "a replica that has missed the successor": Mend(
         introductions, "meet_if_due", returning(None), "not healed", ("one shard", "absent replica", "lasting outage")

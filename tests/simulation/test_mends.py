@@ -10,6 +10,8 @@ from trivet_deploy.internal.selftest.seeds.run import run_plan
 
 pytestmark = [pytest.mark.interpreted, pytest.mark.long]
 
+EMPTY_PRIMARY = MENDS["an empty primary without a cluster"]
+
 
 @pytest.mark.nightly(but_every=7)
 @pytest.mark.release
@@ -21,18 +23,19 @@ def test_a_seed_fails_without_the_mend_and_passes_with_it(name):
 
 @pytest.mark.release
 def test_a_failure_is_reported_with_its_seed_its_fewest_faults_and_a_timeline(monkeypatch):
-    name = "readers on a former primary"
-    plan = MENDS[name].first_failure().plan
-    MENDS[name].take_out(monkeypatch)
+    # The failure does not need the step of a clock.
+    mend = attrs.evolve(EMPTY_PRIMARY, needs=(*EMPTY_PRIMARY.needs, "clock step"))
+    plan = mend.first_failure().plan
+    mend.take_out(monkeypatch)
     result = CliRunner().invoke(simulate, ["--seed", str(plan.seed)])
     assert result.exit_code == 1
-    assert f"Seed {plan.seed} fails ({plan.shape}): reader on a replica" in result.output
+    assert f"Seed {plan.seed} fails ({plan.shape}): needless loss" in result.output
     heading, *needed = result.output.partition(f"Seed {plan.seed} needs ")[2].partition("Timeline")[0].splitlines()
     assert heading == f"{len(needed)} of its {len(plan.faults)} faults"
     assert {line.strip() for line in needed} < set(map(str, plan.faults))
     fewest = tuple(fault for fault in plan.faults if str(fault) in map(str.strip, needed))
-    assert run_plan(attrs.evolve(plan, faults=fewest)).failure.startswith("reader on a replica")
-    assert "FAILURE      reader on a replica" in result.output
+    assert run_plan(attrs.evolve(plan, faults=fewest)).failure.startswith("needless loss")
+    assert "FAILURE      needless loss" in result.output
     assert result.output.endswith(f"To see it again: trivet simulate --seed {plan.seed} --timeline\n")
 
 
@@ -42,7 +45,7 @@ def test_a_search_that_goes_on_names_a_failed_seed_before_it_starts_the_next(mon
             raise SystemExit(9)
         return failure
 
-    failure = MENDS["readers on a former primary"].first_failure()
+    failure = EMPTY_PRIMARY.first_failure()
     monkeypatch.setattr("trivet_deploy.cli.simulate.run_plan", run_until_killed)
     options = ["--seed", str(failure.plan.seed), "--seeds", "2", "--jobs", "1", "--keep-going"]
     result = CliRunner().invoke(simulate, options)

@@ -27,7 +27,13 @@ def only_the_last(session, received, receipts_after=Session.receipts_after):
 
 RULES = {
     "X2 in the stream": Mend(receipts, "apply_record", apply_only_openings, HAS_RUN, ("sessions",)),
-    "X2 in snapshots": Mend(receipts, "load", lambda server, _: server.sessions.clear(), UNKNOWN, ("sessions",)),
+    "X2 in snapshots": Mend(
+        receipts,
+        "load",
+        lambda server, _: server.sessions.clear(),
+        UNKNOWN,
+        ("sessions", "plain", "empty replica", "outage"),
+    ),
     "X3": Mend(receipts, "_shard_prefix", returning(b""), UNKNOWN, ("sessions", "shards")),
     "X5": Mend(Session, "receipts_after", only_the_last, UNKNOWN, ("sessions",)),
 }
