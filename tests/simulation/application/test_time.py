@@ -75,6 +75,8 @@ def test_skipped_time_counts_for_pauses_idle_clients_and_save_points(server):
     assert monotonic() - began_s == pytest.approx(300, abs=0.5)
     assert client.lastsave() == saved_at
     client.config_set("timeout", 400)
+    # The server would close this connection at about the same time as the idle one.
+    client.close()
     with socket.create_connection(("127.0.0.1", server.port)) as idle:
         assert idle.recv(1) == b""
     assert monotonic() - began_s == pytest.approx(701, abs=1.5)

@@ -282,7 +282,9 @@ def test_failover_ends_if_synchronous_replication_begins_meanwhile(simulate, del
 @pytest.mark.parametrize(("shards", "down_after_ms", "delay_ms"), [(0, 1000, 150), (0, 1000, 400), (2, 2000, 400)])
 def test_a_distant_member_has_the_time_to_take_over(simulate, shards, down_after_ms, delay_ms):
     lines = (f"sentinel down-after-milliseconds {GROUP} {down_after_ms}",)
-    system = simulate(attrs.evolve(SYNCHRONOUS_PAIR, shards=shards, sentinel_lines=lines))
+    # With less than a round trip, the distant node would regard itself as cut off again and again.
+    settings = {**SYNCHRONOUS_PAIR.settings, "cluster-isolation-timeout": down_after_ms}
+    system = simulate(attrs.evolve(SYNCHRONOUS_PAIR, shards=shards, settings=settings, sentinel_lines=lines))
     system.world.network.delay(system.shards[0][1].address, delay_ms)
     with replaced_under_writes(system) as old:
         request_failover(system, old)

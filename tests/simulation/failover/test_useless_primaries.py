@@ -38,6 +38,8 @@ def test_a_replica_does_not_take_over_from_a_full_disk(simulate, reason):
     primary, replica = system.shards[0]
     if reason == "it may not":
         configure(system, [replica], "cluster-replica-no-failover", "yes")
+        # The primary saves this news in nodes.conf. With a full disk, that would end its process.
+        system.world.run(2000)
     else:
         replica.storage.write_error = errno.ENOSPC
     fill_disk(system, primary)

@@ -2,7 +2,15 @@
 
 import pytest
 
-from tests.simulation.operating import MESSAGES_MS, TICK_MS, configure, demand, logged_at, pipeline, run_until_logged
+from tests.simulation.operating import (
+    MESSAGES_MS,
+    TICK_MS,
+    configure,
+    demand,
+    logged_at,
+    pipeline,
+    run_until_logged,
+)
 from tests.support.documented_rules import documented_rules
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_node.cluster.slot_migration import CLAIM_MS
@@ -186,11 +194,13 @@ def test_with_sync_the_successor_of_a_source_asks_the_target_who_has_the_slots(s
 )
 def test_a_move_says_why_it_tries_again(simulate, mode, slow_step, first_reason):
     move = Move(simulate(Deployment(shards=2, mode=mode)))
-    system, world = move.system, move.system.world
+    system, world, stalls = move.system, move.system.world, []
 
     def stall(machine, step):
         if step == slow_step:
-            world.after(CLAIM_MS + 50, machine.resume)
+            # The source notices the end of its first, short pause only at its next tick.
+            is_first = mode == "async" and not stalls
+            stalls.append(world.after(CLAIM_MS + 50 + TICK_MS * is_first, machine.resume))
             machine.pause()
 
     def message():
