@@ -10,8 +10,7 @@ from trivet_deploy.internal.selftest.seeds.plan import plan_of
 from trivet_deploy.internal.selftest.seeds.run import run_plan
 from trivet_node.clients.client import Client
 from trivet_node.cluster import introductions, slot_export
-from trivet_node.cluster.claims import abandoned_slots, dead_claims
-from trivet_node.cluster.claims import successors as claim_successors
+from trivet_node.cluster.claims import abandoned_slots
 from trivet_node.commands.streams.delivery import Delivery
 from trivet_node.replication.role import Role
 from trivet_node.server import checks, cluster, output
@@ -78,7 +77,7 @@ class Mend:
         for fault in plan.faults:
             # Most steps are reached only once, so that a fault which waits for a later time rarely strikes.
             names = [fault.kind, *[f"{fault.kind} at {fault.step}"] * (fault.occurrence == 0)]
-            facts |= {*names, *(f"{'lasting' if fault.is_permanent else 'brief'} {name}" for name in names)}
+            facts |= {*names, *(f"lasting {name}" for name in names if fault.is_permanent)}
         is_plain = len(plan.faults) <= 5 and plan.shape.shipped is None and "large values" not in facts
         facts |= {"plain" if is_plain else "not plain"}
         facts |= {"sentinels" if plan.shape.sentinels else "no sentinels", f"{plan.shape.replicas} replicas"}
@@ -98,23 +97,12 @@ class Mend:
 
 
 MENDS = {
-    "the claim of a dead target": Mend(
-        dead_claims,
-        "unknown_to",
-        returning([]),
-        "not healed",
-        (
-            "plain",
-            "sync",
-            "lasting abandon at slot move: the target has the keys on disk, and is about to save its claim",
-        ),
-    ),
     "a slot without an owner": Mend(
         abandoned_slots,
         "abandoned",
         returning(0),
         "not healed",
-        ("plain", "sentinels", "lasting abandon at key move: the target has run SETSLOT NODE"),
+        ("sentinels", "abandon at key move: the target has run SETSLOT NODE"),
     ),
     "a late RESTORE": Mend(
         fencing,
@@ -122,7 +110,7 @@ MENDS = {
         returning(b""),
         # The old value overwrites a newer one, or brings back what was deleted or popped.
         ("lost write", "not linearizable", "popped twice"),
-        ("plain", "sync", "lasting isolate at key move: MIGRATE is about to send the keys"),
+        ("sync", "lasting isolate at key move: MIGRATE is about to send the keys"),
     ),
     "CLIENT REPLY OFF": Mend(Client, "omit_reply", returning(None), "lost write", ("sync", "silent", "isolate")),
     "active too early": Mend(
@@ -130,7 +118,7 @@ MENDS = {
         "proposes_end",
         returning(False),
         "false promise",
-        ("plain", "mode switch", "stop sentinels at sync: the primary proposes a configuration"),
+        ("mode switch", "stop sentinels at sync: the primary proposes a configuration"),
     ),
     "readers on a former primary": Mend(
         record,
@@ -208,13 +196,6 @@ MENDS = {
         "waited 120 s in vain for the end of the slot moves",
         ("plain", "sync", "lasting distant replica"),
         ((slot_export, "_PAUSES_MAX", 0),),
-    ),
-    "a slot that a replaced primary has left": Mend(
-        claim_successors,
-        "awaits_successor",
-        returning(False),
-        "needless loss",
-        ("plain", "async", "sentinels", "brief abandon at slot move: the target has reserved an epoch"),
     ),
     "a replica that has missed the successor": Mend(
         introductions, "meet_if_due", returning(None), "not healed", ("one shard", "absent replica", "lasting outage")

@@ -108,3 +108,28 @@ def test_a_second_successor_takes_the_slots_of_the_first(simulate):
     system.wait_until_whole()
     assert second.claims(slot)
     assert second.claims(SLOT)
+
+
+def test_a_replaced_primary_runs_no_write_on_the_slot_that_its_successor_is_about_to_take(simulate):
+    """The successor has missed the claim. It takes the slot with its own keys, once it can ask the source."""
+    system = simulate(Deployment(shards=2, mode="async", appendfsync="always"))
+    (source, _), (target, replica) = system.shards
+    demand(system, source, "SET", KEY, "moved")
+
+    def cut_off(_, reached):
+        if reached == "slot move: the target has reserved an epoch":
+            system.world.cut([replica], system.nodes)
+
+    system.world.step_watchers.append(cut_off)
+    demand(system, source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.state.myself.id)
+    system.expect(lambda: not source.claims(SLOT), "the move")
+    target.kill()
+    system.expect(lambda: replica.is_primary, "the failover")
+    system.world.network.heal()
+    system.world.cut([replica], system.shards[0])
+    target.start()
+    system.expect(lambda: target.is_ready and target.state.myself.slots == 1 << SLOT, "news of the failover")
+    assert system.call(target, "SET", KEY, "doomed", limit_ms=5000) != b"OK"
+    system.heal()
+    system.wait_until_whole()
+    assert replica.claims(SLOT)

@@ -6,7 +6,9 @@ The unit tests of receipts have the other rules.
 import pytest
 
 from tests.simulation.mends import Mend, returning
+from tests.simulation.operating import KEY, pipeline
 from trivet_deploy.internal.selftest.seeds.run import run_plan
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_node.receipts.sessions import Session
 from trivet_node.server.execution import receipts
 
@@ -27,13 +29,6 @@ def only_the_last(session, received, receipts_after=Session.receipts_after):
 
 RULES = {
     "X2 in the stream": Mend(receipts, "apply_record", apply_only_openings, HAS_RUN, ("sessions",)),
-    "X2 in snapshots": Mend(
-        receipts,
-        "load",
-        lambda server, _: server.sessions.clear(),
-        UNKNOWN,
-        ("sessions", "plain", "empty replica", "outage"),
-    ),
     "X3": Mend(receipts, "_shard_prefix", returning(b""), UNKNOWN, ("sessions", "shards")),
     "X5": Mend(Session, "receipts_after", only_the_last, UNKNOWN, ("sessions",)),
 }
@@ -43,3 +38,21 @@ RULES = {
 @pytest.mark.parametrize("rule", RULES)
 def test_a_seed_fails_without_the_rule_and_passes_with_it(rule):
     assert run_plan(RULES[rule].first_failure().plan).failure == ""
+
+
+@pytest.mark.parametrize("is_omitted", [False, True])
+def test_a_replica_gets_the_receipts_with_its_snapshot(simulate, monkeypatch, is_omitted):
+    """This is the other half of X2. Too few seeds resume a session on a node that has it from a snapshot."""
+    if is_omitted:
+        monkeypatch.setattr(receipts, "load", lambda server, _: server.sessions.clear())
+    system = simulate(Deployment())
+    primary, replica = system.nodes
+    session, _ = pipeline(system, primary, ("RECEIPTS", "OPEN"), ("INCR", KEY))
+    replica.kill()
+    replica.storage.wipe()
+    replica.start()
+    system.wait_until_whole()
+    primary.kill()
+    system.wait_until_whole(without=frozenset([primary]))
+    reply = system.call(replica, "RECEIPTS", "RESUME", session, 0, 1)
+    assert reply.code == "NOSESSION" if is_omitted else reply == [1, [b":1\r\n"]]
