@@ -10,7 +10,6 @@ from trivet_deploy.internal.selftest.seeds.plan import plan_of
 from trivet_deploy.internal.selftest.seeds.run import run_plan
 from trivet_node.clients.client import Client
 from trivet_node.cluster import introductions, slot_export
-from trivet_node.cluster.claims import abandoned_slots
 from trivet_node.commands.streams.delivery import Delivery
 from trivet_node.replication.role import Role
 from trivet_node.server import checks, cluster, output
@@ -58,7 +57,7 @@ class Mend:
 
     `also` are further such triples, where a mend has a second line of defence. To save time, only seeds run whose plans
     have all `needs`: a mode, a topology, workloads, and faults. A "plain" plan is quick, and has few faults that could
-    get in the way. Choose the needs so that at least one run in twenty fails.
+    get in the way. Choose the needs so that at least one run in twenty fails. A rarer fault gets a scenario.
     """
 
     owner: object
@@ -74,10 +73,8 @@ class Mend:
 
     def concerns(self, plan):
         facts = {plan.shape.mode, ("one primary", "one shard", "shards")[min(2, plan.shape.shards)], *plan.workloads}
-        for fault in plan.faults:
-            # Most steps are reached only once, so that a fault which waits for a later time rarely strikes.
-            names = [fault.kind, *[f"{fault.kind} at {fault.step}"] * (fault.occurrence == 0)]
-            facts |= {*names, *(f"lasting {name}" for name in names if fault.is_permanent)}
+        facts |= {fact for fault in plan.faults for fact in (fault.kind, f"{fault.kind} at {fault.step}")}
+        facts |= {f"lasting {fault.kind}" for fault in plan.faults if fault.is_permanent}
         is_plain = len(plan.faults) <= 5 and plan.shape.shipped is None and "large values" not in facts
         facts |= {"plain" if is_plain else "not plain"}
         facts |= {"sentinels" if plan.shape.sentinels else "no sentinels", f"{plan.shape.replicas} replicas"}
@@ -97,20 +94,13 @@ class Mend:
 
 
 MENDS = {
-    "a slot without an owner": Mend(
-        abandoned_slots,
-        "abandoned",
-        returning(0),
-        "not healed",
-        ("sentinels", "abandon at key move: the target has run SETSLOT NODE"),
-    ),
     "a late RESTORE": Mend(
         fencing,
         "request",
         returning(b""),
         # The old value overwrites a newer one, or brings back what was deleted or popped.
         ("lost write", "not linearizable", "popped twice"),
-        ("sync", "lasting isolate at key move: MIGRATE is about to send the keys"),
+        ("sync", "shards", "isolate at key move: MIGRATE is about to send the keys"),
     ),
     "CLIENT REPLY OFF": Mend(Client, "omit_reply", returning(None), "lost write", ("sync", "silent", "isolate")),
     "active too early": Mend(
@@ -118,7 +108,7 @@ MENDS = {
         "proposes_end",
         returning(False),
         "false promise",
-        ("mode switch", "stop sentinels at sync: the primary proposes a configuration"),
+        ("sync", "mode switch", "stop sentinels at sync: the primary proposes a configuration"),
     ),
     "readers on a former primary": Mend(
         record,
@@ -143,7 +133,7 @@ MENDS = {
         "belongs_elsewhere",
         returning(False),
         ("needless loss", "not healed"),
-        (*WATCHED, "plain", "1 replicas", "other shard", "slow snapshots"),
+        (*WATCHED, "shards", "other shard", "slow snapshots"),
         ((copies, "judge", returning(Copy.CURRENT)), UNCHECKED_ORDERS),
     ),
     "a replica in its first copy": Mend(
@@ -194,7 +184,7 @@ MENDS = {
         "tick",
         tick_without_more_time,
         "waited 120 s in vain for the end of the slot moves",
-        ("plain", "sync", "lasting distant replica"),
+        ("sync", "lasting distant replica"),
         ((slot_export, "_PAUSES_MAX", 0),),
     ),
     "a replica that has missed the successor": Mend(
