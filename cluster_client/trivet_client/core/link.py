@@ -117,6 +117,10 @@ class Exchange:
         self.failure: Exception | None = None
 
 
+class Heartbeat(Exchange):
+    """It does not measure the round trip: no caller waits for it, so the blocking shell can read its reply late."""
+
+
 class Bookmarks:
     """The bookmarks that one link has got (see `bookmarks`). `process` is empty until the node has agreed."""
 
@@ -454,8 +458,10 @@ class Link:
             return b""
         if not self._sent:
             self._progress_at = now = self._host.now()
-            if now >= self._timed_at + TICK_S and not (first := next(iter(queued))).block_s:
-                self._timed, self._timed_at = first, now
+            if now >= self._timed_at + TICK_S:
+                first = next(iter(queued))
+                if not first.block_s and type(first) is not Heartbeat:
+                    self._timed, self._timed_at = first, now
         self.sent_at = self._progress_at
         data = window.take(queued) if window.trailer_for is None or queued is not self._queued else window.take_group()
         self.is_congested = window.unanswered >= WINDOW

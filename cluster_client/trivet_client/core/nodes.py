@@ -22,7 +22,7 @@ from weakref import WeakSet
 
 from trivet_client.core.abandoned import AbandonedWrites
 from trivet_client.core.handshake import Purpose
-from trivet_client.core.link import HEARTBEAT_S, PING, TICK_S, Exchange, Host, Link, RoundTrip
+from trivet_client.core.link import HEARTBEAT_S, PING, TICK_S, Exchange, Heartbeat, Host, Link, RoundTrip
 from trivet_client.core.login import Login
 from trivet_client.core.near_cache import ReplyCache
 from trivet_client.errors import describe
@@ -73,7 +73,7 @@ class Node:
     confirmed_at = -math.inf
     # The script that the server has last lacked, and when a caller has begun to send its source.
     loading: tuple[bytes | None, float] = None, 0.0
-    failed_at = _pinged_at = -math.inf
+    failed_at = _refused_at = _pinged_at = -math.inf
     # No link has become ready since the last one has failed.
     _is_failing = False
     _has_confirmed_writes = False
@@ -135,15 +135,17 @@ class Node:
         self._has_confirmed_writes |= replicas > 0
         link = self._shared.get((replicas, size_class))
         if link is None or self._close_if_stale(link):
-            # The first link for confirmed writes takes the place that is kept for it. One must remain for borrowers.
-            if not self.has_room((not replicas or bool(self._for_writes(1))) + (not self.lent)):
+            # The first link for confirmed writes takes the place that is kept for it. Others leave one for borrowers.
+            is_first = replicas > 0 and not self.links_for_writes(1)
+            # A server at `maxclients` refuses new links, and serves the old ones.
+            is_refused = size_class > 0 and self.is_connected and self._host.now() - self._refused_at < _LEAVING_S
+            if is_refused or not self.has_room(0 if is_first else 1 + (not self.lent)):
                 return None
             link = self._shared[replicas, size_class] = self.dedicated_link()
         return link
 
-    def committing_link(self, replicas: int) -> Link:
-        """Return the link for a write that this many replicas must confirm. At the limit, it has other uses too."""
-        return self.link_for_writes(replicas, 0) or next(iter(self._for_writes(1)), None) or self.shared_link()
+    def links_for_writes(self, least_replicas: int = 0) -> list[Link]:
+        return [link for key, link in self._shared.items() if isinstance(key, tuple) and key[0] >= least_replicas]
 
     def link_for_repetitions(self) -> Link | None:
         """Return a second shared link, for calls that may have broken the first, or None at the limit."""
@@ -207,7 +209,7 @@ class Node:
         if now - self._pinged_at >= period_s:
             link, cache, self._pinged_at = self.shared_link(), self._nodes.cache, math.inf
             request = PING if cache is None else cache.heartbeats.get(link, PING)
-            self._heartbeat = Exchange(request, 1, partial(self._heartbeat_ended, request, now))
+            self._heartbeat = Heartbeat(request, 1, partial(self._heartbeat_ended, request, now))
             link.submit(self._heartbeat)
 
     def tick(self, now: float) -> float:
@@ -216,8 +218,8 @@ class Node:
             self._check_timeout(link, now)
         self._drop_unused(now)
         is_tracking = self._nodes.cache is not None and self.is_listed and False in self._shared
-        is_late = any(link.late_s(now) >= SUSPECT_AFTER_S for link in (*self._opening, *self._for_writes()))
-        pause_s = _UNUSED_S if self.spare or self._for_writes() else math.inf
+        is_late = any(link.late_s(now) >= SUSPECT_AFTER_S for link in (*self._opening, *self.links_for_writes()))
+        pause_s = _UNUSED_S if self.spare or self.links_for_writes() else math.inf
         if is_tracking or is_late or any(link.is_blocked for link in self.lent):
             self.send_heartbeat(now)
             pause_s = HEARTBEAT_S
@@ -231,12 +233,9 @@ class Node:
         self._opening.discard(link)
         self._open_waiting()
 
-    def _for_writes(self, least_replicas: int = 0) -> list[Link]:
-        return [link for key, link in self._shared.items() if isinstance(key, tuple) and key[0] >= least_replicas]
-
     def _free(self) -> int:
         """Return how many further links the limit allows, besides those whose places are kept. It can be negative."""
-        kept = (False not in self._shared) + (self._has_confirmed_writes and not self._for_writes(1))
+        kept = (False not in self._shared) + (self._has_confirmed_writes and not self.links_for_writes(1))
         return self._options.max_connections_per_node - kept - len(self.links) + len(self._waiting)
 
     def _new_link(self, purpose: Purpose) -> Link:
@@ -275,6 +274,7 @@ class Node:
             if now - self.failed_at > _LEAVING_S and (link.was_ready or not self._is_failing):
                 self._host.report(ConnectionFailed(link.address, describe(link.failure)))
             self.failed_at, self._is_failing = now, True
+            self._refused_at = self._refused_at if link.was_ready else now
             # A frozen node would take a write on each spare link. The handshake of a new link keeps it unsent.
             for spare in list(self.spare) if link.was_ready and isinstance(link.failure, TimeoutError) else ():
                 spare.close()
@@ -298,7 +298,7 @@ class Node:
         if now - self.left_at >= _LEAVING_S:
             self.is_listed, self.left_at = False, math.inf
             self._close_blocked(ConnectionError("the node has left the topology"))
-        unused = [*self.spare, *(self._for_writes() if self.is_listed else self._shared.values())]
+        unused = [*self.spare, *(self.links_for_writes() if self.is_listed else self._shared.values())]
         unused = [link for link in unused if now - link.heard_at >= _UNUSED_S]
         unused += [link for link in self.links if link not in self.lent and link in self.retired]
         drained = [link for link in self._draining if link not in self._nodes.abandoned.links]

@@ -1,4 +1,4 @@
-"""Chooses the link of each call. Nothing else does.
+"""Chooses the link of each call, unless a watch has pinned one.
 
 The promise: the commands of one caller on one key run in the caller's order, whatever links they take.
 
@@ -51,7 +51,7 @@ def usual_link(machine: Machine, address: Address, calls: Sequence[Call]) -> Lin
 def link_for(node: Node, calls: Sequence[Call], options: Options, borrow: Callable[[Node], Link]) -> Link:
     first = calls[0]
     if first.confirmation is not None and len(first.request) <= _LARGE_BYTES:
-        return node.committing_link(first.confirmation.replicas)
+        return _committing_link(node, first.confirmation.replicas)
     if first.borrows or any(call.block_s for call in calls):
         return borrow(node)
     broken = [call for call in calls if call.breaks and call.sent_to == node.address]
@@ -64,7 +64,7 @@ def link_for(node: Node, calls: Sequence[Call], options: Options, borrow: Callab
             return shared
         if not broken:
             # Borrowers may block for ever. So at the limit, a large request gets one attempt on a link of others.
-            return node.committing_link(replicas) if replicas else node.shared_link()
+            return _committing_link(node, replicas) if replicas else node.shared_link()
         link = borrow(node)
     elif is_repeated and node.has_room(2):
         link = borrow(node)
@@ -76,6 +76,11 @@ def link_for(node: Node, calls: Sequence[Call], options: Options, borrow: Callab
             # The node has answered the probe, so it was only slow. The same timeout would strike again.
             link.allow_silence(min(options.retry_timeout_s / 2, _LONGEST_PATIENCE_S))
     return link or node.shared_link()
+
+
+def _committing_link(node: Node, replicas: int) -> Link:
+    """At the limit, a confirmed write takes the link for another number of replicas, or else the shared one."""
+    return node.link_for_writes(replicas, 0) or next(iter(node.links_for_writes(1)), None) or node.shared_link()
 
 
 def earlier_writes(machine: Machine, calls: Sequence[Call], pin: Pin | None) -> list[Write]:

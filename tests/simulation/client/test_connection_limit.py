@@ -160,3 +160,22 @@ async def test_a_crowd_of_large_requests_shares_one_link(shell, trivet_sentinels
         async with trivet_sentinels.clients_slow(5):
             assert all(await together(*(partial(write, bytes(1_100_000 + number)) for number in range(6))))
     assert most_links() == 2
+
+
+async def test_at_a_limit_of_two_no_plain_call_waits_for_the_wait_of_another(shell, trivet_sentinels, most_links):
+    async def read():
+        for _ in range(10):
+            assert await after(0.2, client.with_options(retry_timeout_s=0.1).get, "x") is None
+
+    async with connect(shell, trivet_sentinels, max_connections_per_node=2) as client:
+        unconfirmed = shell.WorkQueue(client.with_options(retry_timeout_s=2), "a", replicas=2)
+        assert isinstance((await together(read, partial(after, 0, unconfirmed.enqueue, "job")))[1], NotReplicated)
+    assert most_links() == 2
+
+
+async def test_a_large_request_takes_the_shared_link_of_a_server_that_accepts_no_other(shell, trivet_server):
+    async with connect(shell, trivet_server) as client:
+        await client.config_set("maxclients", (await client.info("clients"))["connected_clients"])
+        started_at = monotonic()
+        assert await client.set("a", bytes(1_100_000))
+        assert monotonic() - started_at < 0.5

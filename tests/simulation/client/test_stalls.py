@@ -9,7 +9,7 @@ import pytest
 
 import trivet_client
 from tests.simulation.client.applications import after, connect, lasting, machine_of, stall, together
-from trivet_client import ClusterUnavailable, ConnectionLost
+from trivet_client import ClusterUnavailable, ConnectionLost, NearCache
 
 # Each seed runs another form of the client.
 pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
@@ -125,3 +125,12 @@ async def test_a_cached_read_outlasts_the_replacement_of_its_idle_link(shell, tr
         for _ in range(5):
             assert await client.get("a") == b"1"
             await anyio.sleep(0.35)
+
+
+async def test_the_pauses_of_an_application_do_not_count_as_round_trips(shell, trivet_server):
+    """The blocking client reads the reply to the near cache's heartbeat only at its next call."""
+    async with connect(shell, trivet_server, near_cache=NearCache()) as client:
+        for _ in range(12):
+            await client.get("a")
+            await anyio.sleep(0.9)
+        assert machine_of(client).nodes.at(client.topology.shards[0].primary).round_trip.usual_s < 0.01
