@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from trivet_client.arguments import pack_command
-from trivet_client.core import order, outcomes, placement
+from trivet_client.core import order, outcomes, placement, sessions
 from trivet_client.core.bookmarks import ask_for_busy_notices, ask_for_commands, ask_for_watch
 from trivet_client.core.calls import Call, Decision, WaitCall
 from trivet_client.core.deadline import Deadline
@@ -21,8 +21,7 @@ from trivet_client.core.link import Exchange, Link
 from trivet_client.core.machine import Machine
 from trivet_client.core.nodes import Node
 from trivet_client.core.router import retry_later
-from trivet_client.core.sessions import opening, resumption
-from trivet_client.core.sessions.session import CoveredExchange, Session
+from trivet_client.core.sessions import CoveredExchange, Session
 from trivet_client.errors import describe
 from trivet_client.options import Options
 from trivet_wire.addresses import Address
@@ -151,7 +150,7 @@ class Flight:
         if not self._is_first_round and not (calls := outcomes.without_endless(calls, link.address)):
             return
         may_write = len(calls) > 1 or not calls[0].info.reads_only
-        if may_write and link.offers_sessions and opening.cover(self._machine, link, calls, self._options):
+        if may_write and link.offers_sessions and sessions.cover(self._machine, link, calls, self._options):
             kind = CoveredExchange
         if len(calls) > _CALLS_PER_PART:
             # A part that only reads needs its receipts too, if a later one writes.
@@ -211,7 +210,7 @@ class Flight:
             for index, call in enumerate(calls):
                 call.outcome = replies[index]
                 call.decision = _RETURN
-        elif isinstance(exchange, CoveredExchange) and resumption.resume(self._machine, exchange, calls[0]):
+        elif isinstance(exchange, CoveredExchange) and sessions.resume(self._machine, exchange, calls[0]):
             self._end_block(exchange, link, calls)
             return
         else:
@@ -301,7 +300,7 @@ class Flight:
             link.withdraw(exchange)
             self._machine.nodes.abandoned.add(link, exchange, calls)
             if isinstance(exchange, CoveredExchange):
-                resumption.withdraw(exchange)
+                sessions.withdraw(exchange)
             earlier = calls[0].last_cause if exchange.failure is None else describe(exchange.failure)
             current = cause if link.was_opened else "no connection became free (see max_connections_per_node)"
             exchange.failure = TimeoutError(f"{current}, before: {earlier}" if earlier else current)

@@ -4,13 +4,12 @@ import copy
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from trivet_client.core import order
+from trivet_client.core import order, sessions
 from trivet_client.core.calls import Call, Decision
 from trivet_client.core.link import Exchange, Link
 from trivet_client.core.machine import Machine
 from trivet_client.core.router import retry_later
-from trivet_client.core.sessions import receipts
-from trivet_client.core.sessions.session import CoveredExchange
+from trivet_client.core.sessions import CoveredExchange
 from trivet_client.core.shards import NOT_PRIMARY_CODES
 from trivet_client.errors import ConnectionRejected, ServerError, describe, server_error
 from trivet_client.options import Options
@@ -51,7 +50,7 @@ def read(attempt: Attempt, exchange: Exchange, calls: Sequence[Call]) -> None:
         own = replies[end - call.reply_count : end]
         if end > len(replies):
             assert failure is not None
-            may_have_run = exchange.is_sent and not (is_settled and receipts.has_not_run(call, own))
+            may_have_run = exchange.is_sent and not (is_settled and sessions.has_not_run(call, own))
             handle_failure(call, failure, cause, may_have_run)
             if failure is link.failure and call.decision is not _RETURN:
                 attempt.machine.shards.note_unreachable(call, link.address)
@@ -60,8 +59,8 @@ def read(attempt: Attempt, exchange: Exchange, calls: Sequence[Call]) -> None:
                 call.has_timed_out = isinstance(failure, TimeoutError)
                 if link.has_kept_node_busy and call.may_run_long:
                     call.busy_node = link.address
-        elif is_settled and receipts.is_dropped(own):
-            _handle_dropped(call, f"{cause}, and {receipts.DROPPED}")
+        elif is_settled and sessions.is_dropped(own):
+            _handle_dropped(call, f"{cause}, and {sessions.DROPPED}")
         elif isinstance(reply := call.reply_from(own), ErrorReply):
             handle_error(attempt, call, reply)
         else:

@@ -16,10 +16,9 @@ from tests.support.amount import scaled
 from tests.support.exactly_once import STEPS, command, long_pipeline, new_key
 from tests.support.shells import Shell
 from trivet_client import ClientError, ConnectionLost, NearCache
+from trivet_client.core import sessions
 from trivet_client.core.nodes import Node
-from trivet_client.core.sessions import opening, receipts, resumption
-from trivet_client.core.sessions.resumption import Resumption
-from trivet_client.core.sessions.session import CoveredExchange, Session
+from trivet_client.core.sessions import CoveredExchange, Resumption, Session
 from trivet_deploy import LocalCluster, LocalSentinels
 
 SHORT_STEPS = [step for step in STEPS if step is not long_pipeline]
@@ -138,7 +137,7 @@ def ask_one_at_a_time(job, address, ask=Resumption._ask):
         ask(job, address)
 
 
-def forget_receipts(exchange, last, found, settle=receipts.settle):
+def forget_receipts(exchange, last, found, settle=sessions.settle):
     settle(exchange, 0, ())
 
 
@@ -147,13 +146,13 @@ async def with_lost_messages(shell, servers):
 
 
 OMITTED = {
-    "C1": (opening, "cover", lambda *_: False, with_lost_messages),
+    "C1": (sessions, "cover", lambda *_: False, with_lost_messages),
     "C3": (Session, "number", number_only_writes, with_lost_messages),
     "C4": (Session, "number", acknowledge_all_that_was_sent, with_lost_messages),
     "C5": (Resumption, "_ask", settle_without_asking, with_lost_messages),
     "C6": (Resumption, "_ask", ask_one_at_a_time, with_a_link_to_a_silent_primary),
-    "C7": (resumption, "settle", forget_receipts, with_lost_messages),
-    "C8": (receipts, "has_not_run", lambda *_: False, with_lost_messages),
+    "C7": (sessions, "settle", forget_receipts, with_lost_messages),
+    "C8": (sessions, "has_not_run", lambda *_: False, with_lost_messages),
 }
 
 
