@@ -86,7 +86,8 @@ class Batch(Job):
         self.started_at = now = machine.host.now()
         timeout_s = self.options.retry_timeout_s
         self.deadline = Deadline(now, timeout_s)
-        self.flight = Flight(self, self.open)
+        self.flight = Flight(machine, self.options, self.deadline, self.open)
+        self.flight.on_end = self._end_round
         machine.jobs[self] = None
         if 0 < timeout_s < 2 * TICK_S:
             # Only a tick that is due before the deadline shows a stall in time. The links ask for the usual ticks.
@@ -141,7 +142,7 @@ class Batch(Job):
             if self.is_waiting:
                 self._wait()
         else:
-            self.flight.owner = self
+            self.flight.on_end = self._end_round
             self.flight.recover(failure)
 
     def cancel(self) -> None:
@@ -151,7 +152,7 @@ class Batch(Job):
         for policy in self._policies:
             policy.finish(self)
         # Without this circle of references, the calls' values are freed at once.
-        self.flight.owner = None
+        self.flight.on_end = None
         super().finish()
 
     # Waiting.
@@ -232,7 +233,7 @@ class Batch(Job):
             self.rounds -= 1
             self._wait()
 
-    def end_round(self) -> None:
+    def _end_round(self) -> None:
         flight = self.flight
         for policy in self._policies:
             policy.after_replies(self)

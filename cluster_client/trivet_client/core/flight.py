@@ -7,9 +7,9 @@ recover() treats the remaining parts as lost, and the usual rules decide what is
 """
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Final, Protocol
+from typing import Final
 
 from trivet_client.arguments import pack_command
 from trivet_client.core import order, outcomes, placement, sessions
@@ -33,25 +33,17 @@ _CALLS_PER_PART: Final = 500
 _RETURN: Final = Decision.RETURN
 
 
-class Owner(Protocol):
-    machine: Machine
-    options: Options
-    deadline: Deadline
-
-    def end_round(self) -> None: ...
-
-
 class Flight:
-    """Sends one round at a time, and tells its `owner` when it has no part left. `tried` has that round's calls."""
+    """Sends one round at a time, and calls `on_end` when it has no part left. `tried` has that round's calls."""
 
     # Some call of the round may need another one.
     needs_decisions = False
     borrowed: tuple[Link, ...] = ()
+    on_end: Callable[[], None] | None = None
 
-    def __init__(self, owner: Owner, calls: Sequence[Call]) -> None:
-        self.owner: Owner | None = owner
+    def __init__(self, machine: Machine, options: Options, deadline: Deadline, calls: Sequence[Call]) -> None:
         self.tried = calls
-        self._machine, self._options, self._deadline = owner.machine, owner.options, owner.deadline
+        self._machine, self._options, self._deadline = machine, options, deadline
         self._parts: dict[Exchange, tuple[Link, Sequence[Call]]] = {}
 
     @property
@@ -98,8 +90,8 @@ class Flight:
                 groups.setdefault(machine.router.target(call), []).append(call)
             for address, group in groups.items():
                 self._send_to(address, group)
-        if not self._parts and self.owner is not None:
-            self.owner.end_round()
+        if not self._parts and self.on_end is not None:
+            self.on_end()
         return True
 
     def _send_to_replicas(self, calls: Sequence[Call]) -> Sequence[Call]:
@@ -228,8 +220,8 @@ class Flight:
                 self._deadline.credit_progress(link.heard_at)
             if self.needs_decisions and len(self._parts) == 1 and exchange.failure is None:
                 self._withdraw_wait()
-        if not self._parts and self.owner is not None:
-            self.owner.end_round()
+        if not self._parts and self.on_end is not None:
+            self.on_end()
 
     def _hold_acknowledgement(self, session: Session | None, link: Link) -> None:
         """Send the rest of the pipeline before the acknowledgement, which would let it overtake a refused call."""
@@ -286,15 +278,15 @@ class Flight:
 
     def recover(self, failure: Exception) -> None:
         self.needs_decisions = True
-        if not self._parts and self.owner is not None:
-            self.owner.end_round()
+        if not self._parts and self.on_end is not None:
+            self.on_end()
             return
         for exchange in list(self._parts):
             exchange.failure = exchange.failure or failure
             self._part_ended(exchange)
 
     def abort(self, cause: str) -> None:
-        """Stop waiting for replies, and give the calls their decisions. The owner is not told."""
+        """Stop waiting for replies, and give the calls their decisions. This does not call `on_end`."""
         parts = list(self._parts.items())
         for exchange, (link, calls) in parts:
             link.withdraw(exchange)
