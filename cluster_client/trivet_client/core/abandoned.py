@@ -31,8 +31,7 @@ class AbandonedWrites:
         """A blocked write, such as BLPOP, does not count. It may never get a reply, and ends when its link closes."""
         write = Write(link, exchange)
         for call in calls if exchange.is_sent and not exchange.block_s and write.is_pending else ():
-            keys: Sequence[bytes | None] | None = () if call.info.reads_only else call.keys
-            for key in [None] if keys is None else keys:
+            for key in () if call.info.reads_only else call.keys_or_all:
                 self.links.setdefault(link, {})[key] = write
 
     def before(self, calls: Sequence[Call]) -> set[Write]:

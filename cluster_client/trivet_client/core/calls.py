@@ -158,6 +158,11 @@ class Call:
         keys = [arguments[position] for position in self.info.key_positions(arguments)]
         return None if not keys and self.name in _WRITES_TO_ANY_KEY else keys
 
+    @property
+    def keys_or_all(self) -> Sequence[bytes | None]:
+        """The command's keys, in which None stands for all keys."""
+        return [None] if (keys := self.keys) is None else keys
+
     def reply(self) -> Reply:
         """Return the outcome, or raise it if it is an error."""
         if isinstance(self.outcome, Exception):

@@ -132,40 +132,27 @@ def _contested(calls: Sequence[Call]) -> Sequence[Call]:
     return [call for call in calls if call.slot in both] if both else ()
 
 
-class _Keys:
-    """The keys of some calls."""
-
-    def __init__(self) -> None:
-        self._keys: set[bytes] = set()
-        self._has_all = False
-
-    def add(self, call: Call) -> None:
-        keys = call.keys
-        self._has_all |= keys is None
-        self._keys.update(keys or ())
-
-    def overlap(self, call: Call) -> bool:
-        keys = call.keys
-        if keys is None:
-            return self._has_all or bool(self._keys)
-        return bool(keys) and (self._has_all or not self._keys.isdisjoint(keys))
+def _overlaps(call: Call, others: set[bytes | None]) -> bool:
+    """`others` has the `keys_or_all` of some calls."""
+    keys = call.keys
+    return bool(others) if keys is None else bool(keys) and not others.isdisjoint([None, *keys])
 
 
 def _keep_refused_in_order(calls: Sequence[Call]) -> None:
     # The keys on which an earlier call can no longer run: a later write has run, or a read that cannot be repeated.
-    closed = _Keys()
+    closed: set[bytes | None] = set()
     ended: set[Call] = set()
     for call in reversed(calls):
         if _was_refused(call):
-            if closed.overlap(call):
+            if _overlaps(call, closed):
                 give_up(call, "was not repeated, because a later command on its key has run")
                 ended.add(call)
-        elif not call.info.reads_only or closed.overlap(call):
-            closed.add(call)
-    pending = _Keys()
+        elif not call.info.reads_only or _overlaps(call, closed):
+            closed.update(call.keys_or_all)
+    pending: set[bytes | None] = set()
     for call in calls:
-        if call.decision is Decision.RETURN and not (call.is_lost or call in ended) and pending.overlap(call):
+        if call.decision is Decision.RETURN and not (call.is_lost or call in ended) and _overlaps(call, pending):
             assert call.info.reads_only
             call.decision, call.last_cause = Decision.RETRY_NOW, "an earlier command on its key was refused"
         if _was_refused(call):
-            pending.add(call)
+            pending.update(call.keys_or_all)
