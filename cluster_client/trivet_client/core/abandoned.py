@@ -28,7 +28,7 @@ class AbandonedWrites:
         self.links: dict[Link, dict[bytes | None, Write]] = {}
 
     def add(self, link: Link, exchange: Exchange, calls: Sequence[Call]) -> None:
-        """A blocked write, such as BLPOP, does not count. It may never get a reply, and ends when its link closes."""
+        """An exchange that blocks does not count. Its link must close at once, or its BLPOP could take an element."""
         write = Write(link, exchange)
         for call in calls if exchange.is_sent and not exchange.block_s and write.is_pending else ():
             for key in () if call.info.reads_only else call.keys_or_all:
