@@ -214,7 +214,10 @@ class Discovery:
         self._older_since = min(self._older_since, now) if any(are_older) else math.inf
         if all(are_older) or now - self._older_since >= OLDER_EPOCHS_S:
             self._epoch = 0
-        rejections = (error for error in self._failures.values() if isinstance(error, ConnectionRejected))
+        # A sentinel that the user has not named may have another password, and the named ones may be back soon.
+        unnamed = self._source.fallbacks - self._source.candidates(self.topology)
+        failures = (error for address, error in self._failures.items() if address not in unnamed)
+        rejections = (error for error in failures if isinstance(error, ConnectionRejected))
         causes = "; ".join(f"{address}: {describe(error)}" for address, error in self._failures.items())
         self._end(next(rejections, None) or ClusterUnavailable(f"no server could be asked: {causes}"))
 

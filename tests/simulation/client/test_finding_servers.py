@@ -8,6 +8,7 @@ import pytest
 
 from tests.simulation.client.applications import after, connect, kill_primary, together
 from trivet_client.core.link import Link
+from trivet_client.errors import AuthenticationError
 
 # Each seed runs another form of the client.
 pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
@@ -33,6 +34,28 @@ async def test_other_sentinels_need_no_address_and_no_connection(shell, trivet_s
     only_nodes = {node.port: (node.host, node.port) for node in servers.nodes}
     async with shell.Client.from_url(url, address_remap=lambda address: only_nodes[address.port]) as client:
         assert await client.set("a", 1)
+
+
+@pytest.mark.parametrize("has_named_one_too", [False, True])
+async def test_only_a_named_sentinel_can_reject_the_client(shell, trivet_sentinels, has_named_one_too):
+    servers, (host, port) = trivet_sentinels, trivet_sentinels.sentinels[0]
+    url = f"redis+sentinel://{host}:{port}/{servers.service_name}"
+    async with shell.Client.from_url(url, retry_timeout_s=30) as client:
+        assert await client.set("a", 1)
+        for address in servers.sentinels[0 if has_named_one_too else 1 :]:
+            async with shell.Client(*address) as sentinel:
+                await sentinel.execute("ACL", "SETUSER", "default", "resetpass", ">another")
+                await sentinel.execute("CLIENT", "KILL", "TYPE", "normal")
+        if has_named_one_too:
+            with pytest.raises(AuthenticationError):
+                await client.refresh_topology()
+            return
+
+        async def restart():
+            servers.restart(port)
+
+        servers.kill(port)
+        await together(client.refresh_topology, partial(after, 2, restart))
 
 
 @pytest.fixture
