@@ -3,8 +3,7 @@
 import pytest
 
 from tests.support.processes import ServerProcess
-from trivet_client.core.command_table import CommandTable, KeySpec
-from trivet_client.core.known_commands import KNOWN_COMMANDS
+from trivet_client.core.command_table import KNOWN_COMMANDS, CommandTable, KeySpec
 
 pytestmark = pytest.mark.long
 

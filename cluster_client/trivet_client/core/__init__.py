@@ -18,7 +18,7 @@ scan             which nodes a scan must still visit while slots move
 discovery        when to fetch the topology; `sources` says how
 membership       tells the client's own cluster from another one
 router           chooses the node for a command
-calls            a command with its keys and attempts; `command_table` and `known_commands` find the keys
+calls            a command with its keys and attempts; `command_table` finds the keys
 nodes            the connections to each server
 group_commit     one WAIT confirms the writes of many callers
 login            the `handshake` of each link, and when to call the user's function for credentials

@@ -9,8 +9,8 @@ from typing import Final
 
 from trivet_client.core.batch import Batch, Policy
 from trivet_client.core.calls import Call
+from trivet_client.core.command_table import KNOWN_COMMANDS
 from trivet_client.core.handshake import Purpose
-from trivet_client.core.known_commands import KNOWN_COMMANDS
 from trivet_client.core.machine import Machine
 from trivet_client.core.near_cache import Entry, ReplyCache
 

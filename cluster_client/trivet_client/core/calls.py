@@ -8,8 +8,7 @@ from itertools import pairwise
 from typing import Any, Final
 
 from trivet_client.arguments import TEXT_TYPES, Argument, as_words, encode_argument, pack_command, pack_words
-from trivet_client.core.command_table import CommandInfo, CommandTable
-from trivet_client.core.known_commands import KNOWN_COMMANDS
+from trivet_client.core.command_table import KNOWN_COMMANDS, CommandInfo, CommandTable
 from trivet_client.core.link import Link
 from trivet_client.errors import CrossSlotError
 from trivet_client.slots import SLOT_COUNT, key_slot

@@ -1,4 +1,4 @@
-"""Finds the keys and flags of commands in the server's reply to COMMAND.
+"""Finds the keys and flags of commands: of the known ones, and of those in the server's reply to COMMAND.
 
 Redis 7 sends key specifications: the begin (an index, or the argument after a keyword), and the keys there (a range, or
 a count with so many keys). Older servers send first key, last key and step. If the server does not describe a command,
@@ -6,11 +6,12 @@ its first argument counts as its only key. (Redis documentation, "Command key sp
 to 5, 8 and 9.)
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from attrs import Factory, field, frozen
 
+from trivet_wire.command_facts import GROUPS
 from trivet_wire.option_keys import KEY_FINDERS
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import Reply
@@ -34,20 +35,21 @@ class KeySpec:
     count_index: int | None = None
     first: int = 0
 
-    def positions(self, arguments: Sequence[bytes]) -> Iterator[int]:
-        """Yield the indices of the keys in `arguments`, the command's name included."""
+    def positions(self, arguments: Sequence[bytes]) -> Iterable[int]:
+        """Return the indices of the keys in `arguments`, the command's name included."""
         begin = self._begin(arguments)
         if begin is None:
-            return
+            return ()
         if self.count_index is not None:
-            yield from self._counted(arguments, begin)
-            return
+            index, first = begin + self.count_index, begin + self.first
+            count = int(arguments[index]) if index < len(arguments) and arguments[index].isdigit() else 0
+            return range(first, min(first + count * self.step, len(arguments)), self.step)
         last = begin + self.last
         if self.last < 0:
             last = len(arguments) + self.last
             if self.last == -1 and self.limit > 1:
                 last = begin + (len(arguments) - begin) // self.limit - 1
-        yield from range(begin, min(last, len(arguments) - 1) + 1, self.step)
+        return range(begin, min(last, len(arguments) - 1) + 1, self.step)
 
     def _begin(self, arguments: Sequence[bytes]) -> int | None:
         if self.keyword is None:
@@ -55,14 +57,6 @@ class KeySpec:
         forward, backward = range(self.begin, len(arguments) - 1), range(len(arguments) + self.begin, 0, -1)
         order = forward if self.begin >= 0 else backward
         return next((index + 1 for index in order if arguments[index].upper() == self.keyword), None)
-
-    def _counted(self, arguments: Sequence[bytes], begin: int) -> Iterator[int]:
-        assert self.count_index is not None
-        index = begin + self.count_index
-        if index < len(arguments) and arguments[index].isdigit():
-            first = begin + self.first
-            last = first + int(arguments[index]) * self.step
-            yield from range(first, min(last, len(arguments)), self.step)
 
 
 _FIRST_ARGUMENT: Final = (KeySpec(keyword=None, begin=1),)
@@ -89,6 +83,27 @@ class CommandInfo:
         if (find_keys := KEY_FINDERS.get(arguments[0].lower())) is not None:
             return find_keys(arguments)
         return [position for spec in self.key_specs for position in spec.positions(arguments)]
+
+
+def _known_commands() -> dict[bytes, CommandInfo]:
+    commands: dict[bytes, CommandInfo] = {}
+    for places, words, names in GROUPS:
+        key_specs, flags = tuple(KeySpec(*place) for place in places), frozenset(words.split())
+        commands |= {name: CommandInfo(key_specs, flags) for name in names.encode().split()}
+    for name in [name for name in commands if b"|" in name]:
+        commands[name.partition(b"|")[0]].subcommands[name] = commands.pop(name)
+    # Servers describe the target of SORT as unknown.
+    commands[b"sort"] = CommandInfo((KeySpec(None, 1), KeySpec(b"STORE", 2)))
+    # Only sentinels have it.
+    commands[b"sentinel"] = CommandInfo(())
+    # Servers call it a read. But each one moves the cursor, so the client must not repeat it.
+    commands[b"ft.cursor"] = CommandInfo(())
+    return commands
+
+
+# Trivet's commands, which include all of Redis 7.0. With them a client routes commands before it has connected, and
+# needs no permission for COMMAND.
+KNOWN_COMMANDS: Final = _known_commands()
 
 
 class CommandTable:

@@ -4,7 +4,7 @@ from typing import Any
 
 from trivet_client.arguments import Argument, encode_argument
 from trivet_client.client import BaseClient
-from trivet_client.core.known_commands import KNOWN_COMMANDS
+from trivet_client.core.command_table import KNOWN_COMMANDS
 from trivet_client.recipes.base import repeating_view, step_view
 from trivet_client.recipes.replication import ReplicatedScript
 from trivet_client.recipes.shared import checks

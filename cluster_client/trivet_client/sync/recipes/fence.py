@@ -4,7 +4,7 @@
 from typing import Any
 
 from trivet_client.arguments import Argument, encode_argument
-from trivet_client.core.known_commands import KNOWN_COMMANDS
+from trivet_client.core.command_table import KNOWN_COMMANDS
 from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.failures import repeat_window_ms, unique_id
 from trivet_client.recipes.shared.fence import EXECUTE, MAX_TOKEN, StaleToken, fence_key

@@ -7,8 +7,7 @@ import pytest
 from tests.support.cluster_node import TestClusterNode
 from tests.support.node import TestNode, parse_replies
 from tests.support.samples import DATA_SAMPLES, ROWS, sender
-from trivet_client.core.command_table import CommandTable
-from trivet_client.core.known_commands import KNOWN_COMMANDS
+from trivet_client.core.command_table import KNOWN_COMMANDS, CommandTable
 from trivet_node.command import look_up
 from trivet_node.commands.documentation import load
 from trivet_node.keyspace.keyspace import Database
