@@ -5,14 +5,13 @@ batch            the job that runs commands in rounds; `caching`, `fail_fast`, `
 deadline         the time of a job, and all that does not count towards it
 placement        chooses each call's link, and states the promise about order
 flight           the requests that a batch has under way; `outcomes` decides what their replies mean
-shards           whether a shard is well, suspect or down; its probe, and its queue of waiting batches
+shards           whether a shard is well, suspect or down; its probe, its queue of waiting batches, and its outages
 order            which commands of a pipeline may be repeated without changing their order
 abandoned        the writes of cancelled callers, which later calls must not overtake
 sessions         after a lost reply, asks a shard with synchronous replication what has run
 bookmarks        after a break, asks a primary what a watch or a subscription has missed
 near_cache       replies that the server promises to invalidate
 subscriber       keeps a subscription on the right nodes; `feeds` has the links that all subscriptions share
-outages          when a shard counts as failed or recovered, for events and the log
 raw_link         a connection that a caller drives itself
 scan             which nodes a scan must still visit while slots move
 discovery        when to fetch the topology; `sources` says how
