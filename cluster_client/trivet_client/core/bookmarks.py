@@ -7,24 +7,19 @@ A watch or a subscription continues only on a node that has all that the former 
 the same process, or any primary if both use synchronous replication. Otherwise a failover can lose a write that the
 watcher has read, or a message that the subscriber has not got yet, and the new primary would report that all is well.
 
-A link keeps its latest bookmark in `link.Bookmarks`. This module asks for bookmarks, and for missed messages.
+A link keeps its latest bookmark in `link.Bookmarks`. This module asks for bookmarks. After a break,
 `watch` continues a watch, `feeds` the subscriptions, and `flight` a blocked XREAD.
 """
 
-from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from trivet_client.arguments import pack_command
 from trivet_client.core.calls import RETRY_CODES, Call
 from trivet_client.core.link import Bookmarks, Exchange, Link
 from trivet_client.core.machine import Machine
 from trivet_client.options import Options
-from trivet_wire.bookmarks import MESSAGES
-from trivet_wire.reply_reader import ErrorReply, Reply
-
-T = TypeVar("T")
-S = TypeVar("S")
+from trivet_wire.reply_reader import ErrorReply
 
 # Without a session, only a refusal tells that a write has not run. A closed connection would leave that in doubt.
 _FOR_COMMANDS: Final = pack_command(("RECEIPTS", "BOOKMARKS", "UNORDERED"))
@@ -32,8 +27,6 @@ _FOR_MESSAGES: Final = pack_command(("RECEIPTS", "BOOKMARKS"))
 _FOR_LONG_WORK: Final = pack_command(("RECEIPTS", "BOOKMARKS", "BUSY"))
 # The answer has the replication mode, which an operator can change while the link is in the pool.
 _ANSWER_VALID_S: Final = 1.0
-# A node refuses missed messages above its hard output limit. Near that limit, it may still close each link that asks.
-_UNANSWERED_MAX: Final = 5
 
 
 def can_continue_watch(watch: Call, options: Options) -> bool:
@@ -104,62 +97,3 @@ def _answered(machine: Machine, link: Link, bookmarks: Bookmarks, exchange: Exch
         case _:
             bookmarks.refusal = ErrorReply("ERR the server does not understand RECEIPTS")
     offer.hang_ups = 0
-
-
-class Break(Generic[T, S]):
-    """What subscribers keep from a broken link, until a primary has sent the messages that they have missed (B2).
-
-    `confirmed` has the link's topics with their subscribers. No bookmark has followed the messages in `held`.
-    """
-
-    def __init__(
-        self, bookmarks: Bookmarks, confirmed: Iterable[tuple[T, S]], held: list[list[bytes]], cause: str
-    ) -> None:
-        self.topics_of: dict[S, set[T]] = {}
-        for topic, subscriber in confirmed:
-            self.topics_of.setdefault(subscriber, set()).add(topic)
-        # The question waits only for these. If it waited for newcomers too, a steady flow of them would prevent it.
-        self.unplaced = set(self.topics_of)
-        self.cause = cause
-        self.held = held
-        self._bookmarks = bookmarks
-        self._asked: Link | None = None
-        self._questions = 0
-
-    def forget(self, topic: T, subscriber: S) -> None:
-        self.topics_of.get(subscriber, set()).discard(topic)
-        if not self.topics_of.get(subscriber):
-            self.topics_of.pop(subscriber, None)
-
-    def note_placed(self, subscriber: S, is_placed: bool) -> None:
-        self.unplaced.discard(subscriber)
-        if not is_placed and subscriber in self.topics_of:
-            self.unplaced.add(subscriber)
-
-    def receivers(self) -> dict[T, dict[S, None]]:
-        found: dict[T, dict[S, None]] = {}
-        for subscriber, topics in self.topics_of.items():
-            for topic in topics:
-                found.setdefault(topic, {})[subscriber] = None
-        return found
-
-    def ask(self, link: Link, bookmarks: Bookmarks, on_answer: Callable[[Reply], None]) -> None:
-        """Ask once on a link that has all topics. `on_answer` gets `[bookmark, messages]` or an error, perhaps at once.
-
-        It gets nothing if the link breaks.
-        """
-        if link is self._asked:
-            return
-        self._asked = link
-        self._questions += 1
-        if (obstacle := bookmarks.obstacle(self._bookmarks)) is not None:
-            on_answer(obstacle)
-        elif self._questions > _UNANSWERED_MAX:
-            on_answer(ErrorReply("ERR the node does not send the missed messages (client-output-buffer-limit)"))
-        else:
-            request = pack_command(("RECEIPTS", "SINCE", MESSAGES, self._bookmarks.text))
-            link.submit(Exchange(request, 1, lambda it: on_answer(it.replies[0]) if it.replies else None))
-
-    def postpone(self) -> None:
-        """Do not count the latest question: the node has said that it can answer later."""
-        self._questions -= 1

@@ -15,12 +15,12 @@ the broken one, it asks the node for the missed messages. There is a gap only if
 
 import math
 from collections import OrderedDict, deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final, NamedTuple, Protocol
 
 from trivet_client.arguments import pack_command
-from trivet_client.core.bookmarks import Break, ask_for_messages
+from trivet_client.core.bookmarks import ask_for_messages
 from trivet_client.core.calls import RETRY_CODES, Call
 from trivet_client.core.command_table import CommandInfo
 from trivet_client.core.discovery import search_pause_s
@@ -31,7 +31,7 @@ from trivet_client.errors import ClientError, ConnectionRejected, describe, serv
 from trivet_client.events import Gap
 from trivet_client.topology import EMPTY, NOWHERE, first_slots
 from trivet_wire.addresses import Address
-from trivet_wire.bookmarks import BOOKMARK
+from trivet_wire.bookmarks import BOOKMARK, MESSAGES
 from trivet_wire.reply_reader import ErrorReply, PushNotification, Reply
 
 CHANNEL: Final = b"subscribe"
@@ -40,6 +40,8 @@ SHARD_CHANNEL: Final = b"ssubscribe"
 _MESSAGE_KINDS: Final = {b"message": CHANNEL, b"pmessage": PATTERN, b"smessage": SHARD_CHANNEL}
 _TEMPORARY_CODES: Final = RETRY_CODES | {"MOVED", "ASK", "BUSY"}
 _REPORT_GAP_EVERY_S: Final = 1.0
+# A node refuses missed messages above its hard output limit. Near that limit, it may still close each link that asks.
+_UNANSWERED_MAX: Final = 5
 
 
 class Topic(NamedTuple):
@@ -174,6 +176,63 @@ class Feed:
             self.early += held
 
 
+class Break:
+    """What subscribers keep from a broken link, until a primary has sent the messages that they have missed (B2).
+
+    `confirmed` has the link's topics with their subscribers. No bookmark has followed the messages in `held`.
+    """
+
+    def __init__(self, feed: Feed, confirmed: Iterable[tuple[Topic, Receiver]], cause: str) -> None:
+        self.topics_of: dict[Receiver, set[Topic]] = {}
+        for topic, subscriber in confirmed:
+            self.topics_of.setdefault(subscriber, set()).add(topic)
+        # The question waits only for these. If it waited for newcomers too, a steady flow of them would prevent it.
+        self.unplaced = set(self.topics_of)
+        self.cause = cause
+        self.held = feed.held
+        self._bookmarks = feed.bookmarks
+        self._asked: Link | None = None
+        self._questions = 0
+
+    def forget(self, topic: Topic, subscriber: Receiver) -> None:
+        self.topics_of.get(subscriber, set()).discard(topic)
+        if not self.topics_of.get(subscriber):
+            self.topics_of.pop(subscriber, None)
+
+    def note_placed(self, subscriber: Receiver, is_placed: bool) -> None:
+        self.unplaced.discard(subscriber)
+        if not is_placed and subscriber in self.topics_of:
+            self.unplaced.add(subscriber)
+
+    def receivers(self) -> dict[Topic, dict[Receiver, None]]:
+        found: dict[Topic, dict[Receiver, None]] = {}
+        for subscriber, topics in self.topics_of.items():
+            for topic in topics:
+                found.setdefault(topic, {})[subscriber] = None
+        return found
+
+    def ask(self, feed: Feed, on_answer: Callable[[Reply], None]) -> None:
+        """Ask once on a link that has all topics. `on_answer` gets `[bookmark, messages]` or an error, perhaps at once.
+
+        It gets nothing if the link breaks.
+        """
+        if feed.link is self._asked:
+            return
+        self._asked = feed.link
+        self._questions += 1
+        if (obstacle := feed.bookmarks.obstacle(self._bookmarks)) is not None:
+            on_answer(obstacle)
+        elif self._questions > _UNANSWERED_MAX:
+            on_answer(ErrorReply("ERR the node does not send the missed messages (client-output-buffer-limit)"))
+        else:
+            request = pack_command(("RECEIPTS", "SINCE", MESSAGES, self._bookmarks.text))
+            feed.link.submit(Exchange(request, 1, lambda it: on_answer(it.replies[0]) if it.replies else None))
+
+    def postpone(self) -> None:
+        """Do not count the latest question: the node has said that it can answer later."""
+        self._questions -= 1
+
+
 class _Queue:
     """The subscribers that wait for one node, or with NOWHERE for any. It is a `shards.Waiter`."""
 
@@ -215,7 +274,7 @@ class Feeds(Job):
         self.subscribers: dict[Receiver, None] = {}
         self.open: dict[Address, Feed] = {}
         self.queues: dict[Address, _Queue] = {}
-        self.broken: Break[Topic, Receiver] | None = None
+        self.broken: Break | None = None
         self.attempts = 0
         # The latest reason why subscribers have had to wait for each node.
         self.causes: dict[Address, str] = {}
@@ -322,7 +381,7 @@ class Feeds(Job):
         pairs = [(topic, subscriber) for topic, subscribers in topics.items() for subscriber in subscribers]
         if self.broken is None and feed.bookmarks.text:
             confirmed = [(topic, subscriber) for topic, subscriber in pairs if topics[topic][subscriber] is None]
-            self.broken = Break(feed.bookmarks, confirmed, feed.held, cause) if confirmed else None
+            self.broken = Break(feed, confirmed, cause) if confirmed else None
         for topic, subscriber in pairs:
             subscriber.lost(feed, topic, cause)
         self._note_failure(address, cause, failure)
@@ -344,9 +403,9 @@ class Feeds(Job):
             self._end_break()
         elif broken is not None and not broken.unplaced and self.open:
             (feed,) = self.open.values()
-            broken.ask(feed.link, feed.bookmarks, partial(self._catch_up, broken, feed))
+            broken.ask(feed, partial(self._catch_up, broken, feed))
 
-    def _catch_up(self, broken: Break[Topic, Receiver], feed: Feed, answer: Reply) -> None:
+    def _catch_up(self, broken: Break, feed: Feed, answer: Reply) -> None:
         """End the break, with the missed messages or with a gap. Topics that were added meanwhile get neither."""
         if broken is not self.broken:
             return
