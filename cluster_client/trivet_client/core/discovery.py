@@ -14,6 +14,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from attrs import Factory, define
+
 from trivet_client.arguments import pack_command
 from trivet_client.core.link import Exchange, Host, Link
 from trivet_client.core.membership import SILENCE_S
@@ -41,44 +43,36 @@ class _OlderEpoch(NoAnswer):
     pass
 
 
+@define(eq=False, repr=False)
 class Discovery:
     """Searches over the links of `nodes`, and calls `on_end` after each search."""
 
-    def __init__(
-        self,
-        host: Host,
-        source: Source,
-        options: Options,
-        *,
-        nodes: Nodes,
-        rng: random.Random,
-        on_end: Callable[[], None],
-    ) -> None:
-        self.topology: Topology = EMPTY
-        # Why the latest search has found nothing, or None.
-        self.failure: ClientError | None = None
-        # The topology has no node in common with the one before it.
-        self.is_new_cluster = False
-        self.searches_started = 0
-        self.searches_ended = 0
-        self._host = host
-        self._source = source
-        self._options = options
-        self._nodes = nodes
-        self._rng = rng
-        self._on_end = on_end
-        self._epoch = 0
-        self._older_since = math.inf
-        # The pause before the requested search. It is infinite without a request.
-        self._pause_s = math.inf
-        self._ended_at = -math.inf
-        self._asked_at = self._expected_at = 0.0
-        self._unasked: list[Address] = []
-        self._asked: dict[Exchange, Link] = {}
-        self._failures: dict[Address, Exception] = {}
-        # The answers of this search that may come from another cluster, and since when searches have had no others.
-        self._doubtful: dict[Address, Answer] = {}
-        self._doubtful_since = math.inf
+    _host: Host
+    _source: Source
+    _options: Options
+    _nodes: Nodes
+    _rng: random.Random
+    _on_end: Callable[[], None]
+    topology: Topology = EMPTY
+    # Why the latest search has found nothing, or None.
+    failure: ClientError | None = None
+    # The topology has no node in common with the one before it.
+    is_new_cluster: bool = False
+    searches_started: int = 0
+    searches_ended: int = 0
+    _epoch: int = 0
+    _older_since: float = math.inf
+    # The pause before the requested search. It is infinite without a request.
+    _pause_s: float = math.inf
+    _ended_at: float = -math.inf
+    _asked_at: float = 0.0
+    _expected_at: float = 0.0
+    _unasked: list[Address] = Factory(list)
+    _asked: dict[Exchange, Link] = Factory(dict)
+    _failures: dict[Address, Exception] = Factory(dict)
+    # The answers of this search that may come from another cluster, and since when searches have had no others.
+    _doubtful: dict[Address, Answer] = Factory(dict)
+    _doubtful_since: float = math.inf
 
     @property
     def has_doubts(self) -> bool:

@@ -54,7 +54,7 @@ class Source(Protocol):
     knows_replicas: bool
     refresh_every_s: float
     # The options for the servers that answer, if these are not the nodes.
-    options: Options | None
+    options: Options | None = None
     # That of the latest topology. It is kept here, so that it still holds after a fork or in another event loop.
     membership: Membership
     # Servers that the user has not named. They are asked last, because the client may be unable to reach them.
@@ -73,7 +73,6 @@ class FixedSource(Source):
     clustered = False
     knows_replicas = False
     refresh_every_s = 3600.0
-    options: Options | None = None
 
     def __init__(self, address: Address) -> None:
         self.membership = Membership()
@@ -93,7 +92,6 @@ class ClusterSource(Source):
     clustered = True
     knows_replicas = True
     refresh_every_s = 15.0
-    options: Options | None = None
 
     def __init__(self, startup_nodes: tuple[Address, ...]) -> None:
         self.membership = Membership(frozenset(startup_nodes))
@@ -137,7 +135,7 @@ class SentinelSource(Source):
     refresh_every_s = 1.0
 
     def __init__(self, sentinels: tuple[Address, ...], name: str, options: Options) -> None:
-        self.options: Options | None = options
+        self.options = options
         self._sentinels = sentinels
         self._name = name
         self.membership = Membership()
@@ -153,14 +151,11 @@ class SentinelSource(Source):
             raise NoAnswer(f"it does not know {self._name!r}")
         if isinstance(state, ErrorReply) and isinstance(primary, ErrorReply):
             (groups,) = yield [("SENTINEL", "MASTERS")]
-            named = [] if isinstance(groups, ErrorReply) else map(as_dict, groups)
-            state = next((group for group in named if group[b"name"] == self._name.encode()), None)
+            if isinstance(groups, ErrorReply):
+                raise _refusal(primary)
+            state = next((group for group in map(as_dict, groups) if group[b"name"] == self._name.encode()), None)
             if state is None:
-                raise (
-                    _refusal(primary)
-                    if isinstance(groups, ErrorReply)
-                    else NoAnswer(f"it does not know {self._name!r}")
-                )
+                raise NoAnswer(f"it does not know {self._name!r}")
         fields = {} if isinstance(state, ErrorReply) else as_dict(state)
         host, port = (fields[b"ip"], fields[b"port"]) if isinstance(primary, ErrorReply) else primary
         leader = Address(host.decode(), int(port))

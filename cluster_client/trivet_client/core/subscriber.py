@@ -125,13 +125,10 @@ class Subscriber(Job):
             due_at = deadline.at if self._waiting else deadline.after_stalls(self.machine.host.stalls, now)
         if now >= due_at:
             self._deadline = self._new_deadline()
-            due_at, cause = (
-                self._deadline.at,
-                next(filter(None, map(self._feeds.causes.get, self._waiting)), self._cause),
-            )
-            self.fail(
-                ClusterUnavailable(f"no node accepts the subscription; last: {self.machine.cause_of_delay(cause)}")
-            )
+            due_at = self._deadline.at
+            causes = filter(None, map(self._feeds.causes.get, self._waiting))
+            cause = self.machine.cause_of_delay(next(causes, self._cause))
+            self.fail(ClusterUnavailable(f"no node accepts the subscription; last: {cause}"))
         self.machine.park(self, due_at)
         return due_at
 
