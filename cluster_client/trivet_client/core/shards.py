@@ -256,7 +256,8 @@ class Shards:
             if not self._pausing.queue:
                 pause_s = self._router.backoff_s(max(call.attempts for call in calls))
                 self._pausing.probe_at = self._host.now() + pause_s
-        if any(len(shard.queue) >= limit for shard in shards):
+        # Calls that only pause belong to any shard, and their shards may be well.
+        if any(len(shard.queue) >= limit for shard in shards if shard is not self._pausing):
             return False
         if len(self._deadlines) > 2 * len(self.awaited):
             # Most entries belong to batches that have left, and would keep their values in memory.

@@ -99,3 +99,19 @@ async def test_calls_on_other_keys_do_not_wait_and_those_on_its_key_keep_their_d
             await after(0, on_the_shared_link, shell, client.with_options(retry_timeout_s=0.01))
             (other_s, count), (own_s, error) = await together(partial(timed, "b"), partial(timed, "a"))
     assert (other_s, count, own_s) == (0.2, 2, 0.1) and "an earlier write" in str(error)
+
+
+@pytest.mark.shells("asyncio", "trio")
+async def test_calls_behind_a_cancelled_write_do_not_count_as_waiting_for_their_shard(shell, trivet_server):
+    async with connect(shell, trivet_server, max_waiting_calls=1) as client:
+        pipeline = client.pipeline()
+        pipeline.rpush("a", "first")
+        pipeline.wait(0, 100)
+        # This leaves an open connection for the next pipeline with WAIT.
+        await pipeline.execute()
+        async with trivet_server.clients_slow(100):
+            pipeline.rpush("a", "cancelled")
+            pipeline.wait(0, 100)
+            with anyio.move_on_after(0.01):
+                await pipeline.execute()
+            assert await together(*[partial(client.llen, "a")] * 3) == [2, 2, 2]
