@@ -231,7 +231,9 @@ class Stage:
 
     def _check_connections(self):
         limit = self.plan.options.get("max_connections_per_node", math.inf) + self.connections_beyond_limit
-        allowed, peak = min(limit, _SHARED_CONNECTIONS + self.own_connections), self._connections.peak
+        # A call that has lost two connections is repeated on one of its own, as far as the limit allows.
+        needed = math.inf if len(self.plan.faults) > 1 else _SHARED_CONNECTIONS + self.own_connections
+        allowed, peak = min(limit, needed), self._connections.peak
         self.expect(max(peak.values()) <= allowed, "a node has too many connections", f"{peak}, not {allowed}")
         self.expect(not self._connections.open(), "a connection outlasts its client")
 
