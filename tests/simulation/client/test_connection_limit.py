@@ -179,3 +179,17 @@ async def test_a_large_request_takes_the_shared_link_of_a_server_that_accepts_no
         started_at = monotonic()
         assert await client.set("a", bytes(1_100_000))
         assert monotonic() - started_at < 0.5
+
+
+@pytest.mark.xfail(strict=True, reason="a link that asks for receipts cannot wait behind calls that block for ever")
+@pytest.mark.trivet_sentinels(sync=True)
+async def test_the_limit_holds_while_the_client_asks_for_receipts(shell, trivet_sentinels, most_links):
+    async def write():
+        await anyio.sleep(1)
+        trivet_sentinels.kill(trivet_sentinels.primary)
+        assert await client.incr("a") == 1
+        await client.rpush("list", *range(5))
+
+    async with connect(shell, trivet_sentinels, max_connections_per_node=4) as client:
+        await together(write, *[partial(client.blpop, "list")] * 5)
+    assert most_links() == 4
