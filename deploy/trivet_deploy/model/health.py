@@ -94,7 +94,11 @@ def server_down(sample: FleetSample) -> Iterator[str]:
 
 def loading(sample: FleetSample) -> Iterator[str]:
     # not_in_sync() reports replicas. But in a cluster, a restarted one can call itself a primary until it has loaded.
-    yield from (f"{node.address} is loading its data" for node in sample.owners if node.info.get("loading") == "1")
+    for node in sample.owners:
+        if "recovery_source" in node.info:
+            yield f"{node.address} has restarted, and copies the newer data of replica {node.info['recovery_source']}"
+        elif node.info.get("loading") == "1":
+            yield f"{node.address} is loading its data"
 
 
 def waits_for_data(sample: FleetSample) -> Iterator[str]:
@@ -375,7 +379,7 @@ def clocks(sample: FleetSample) -> Iterator[str]:
 
 def no_replica(sample: FleetSample) -> Iterator[str]:
     for primary in sample.owners:
-        if not sample.replicas_of(primary):
+        if not sample.replicas_of(primary) and "recovery_source" not in primary.info:
             yield f"primary {primary.address} has no replica that is in sync"
 
 
@@ -427,12 +431,14 @@ def _how_to_move_replicas(sample: FleetSample) -> str:
 
 
 def not_in_sync(sample: FleetSample) -> Iterator[str]:
+    # A primary refuses its replicas while it copies newer data, which loading() reports.
+    copying = {node.address for node in sample.nodes if "recovery_source" in node.info}
     for node in sample.nodes:
         if "master_link_error" in node.info:
             yield f"replica {node.address} has stopped: {node.info['master_link_error']}"
         elif node.info.get("master_sync_in_progress") == "1":
             yield f"replica {node.address} is still copying the data of its primary"
-        elif node.lacks_link:
+        elif node.lacks_link and node.followed not in copying:
             yield f"replica {node.address} has no link to {node.followed}"
 
 
@@ -732,7 +738,7 @@ RULES: Final = (
     Rule("certificate-urgent", CRITICAL, certificate_urgent, _RENEW),
     Rule("replaced-data", WARNING, replaced_data, SET_ASIDE_ADVICE),
     Rule("server-down", WARNING, server_down, _advise_on_silent_server),
-    Rule("loading", WARNING, loading, "Wait, because a restart would begin anew. Until then, clients get LOADING."),
+    Rule("loading", WARNING, loading, "Wait, because a restart would begin anew. Clients wait, or get LOADING."),
     Rule(
         "no-replica",
         WARNING,

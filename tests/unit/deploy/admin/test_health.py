@@ -131,6 +131,7 @@ FAULTS = [
     ("disk", fleet(node(3, info={"aof_last_write_status": "err"})), "append-only file failed on b:3"),
     ("server-down", fleet(sentinels="abc", problem="no answer"), "sentinel a:10"),
     ("loading", fleet(node(0, info={"loading": "1"})), "a:0 is loading"),
+    ("loading", fleet(node(0, info={"recovery_source": "b:3"})), "copies the newer data of replica b:3"),
     ("no-replica", fleet(dead(3)), "a:0"),
     ("no-replica", fleet(node(3, info={"master_link_status": "down"})), "a:0"),
     ("no-failover", fleet(node(3, flag="nofailover")), "only sentinels"),
@@ -307,3 +308,8 @@ def test_a_failover_counts_once_for_all_its_witnesses() -> None:
     assert merge([first, back, again, evolve(first, time_ms=11)]) == [again, back, first]
     first = evolve(first, epoch="epoch 7")
     assert merge([first, back, evolve(first, time_ms=99)]) == [back, first]
+
+
+def test_the_replica_that_a_restarted_primary_copies_is_no_problem_of_its_own():
+    sample = fleet(node(0, info={"recovery_source": "b:3"}), node(3, info={"master_link_status": "down"}))
+    assert [finding.rule.name for finding in check(sample)] == ["loading"]
