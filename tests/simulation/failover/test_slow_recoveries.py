@@ -232,3 +232,15 @@ def test_the_target_of_failover_stays_the_primary_while_the_former_one_copies_fr
     heal()
     system.world.network.latency_us = 20_000
     assert check_nothing_is_lost(system, {target: Counter(system, target)}) is target
+
+
+@pytest.mark.xfail(strict=True, reason="a replica that loads a snapshot offers its data only after the primary's wait")
+def test_the_successor_crashes_while_the_former_primary_loads_the_only_other_copy(simulate):
+    system = prepared(simulate, SNAPSHOTS)
+    former, successor = system.nodes
+    restart_with_slow_copy(system)
+    system.expect(lambda: logged_at(former, "CONFIG REWRITE executed"), "the failover")
+    system.world.run(1000)
+    successor.kill()
+    successor.start()
+    check_nothing_is_lost(system, {})

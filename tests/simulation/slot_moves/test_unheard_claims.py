@@ -133,3 +133,31 @@ def test_a_replaced_primary_runs_no_write_on_the_slot_that_its_successor_is_abou
     system.heal()
     system.wait_until_whole()
     assert replica.claims(SLOT)
+
+
+@pytest.mark.xfail(strict=True, reason="the successor of the source wins the tie, and so takes the slot back")
+def test_the_target_keeps_its_writes_if_the_source_is_replaced_by_force_in_the_epoch_of_the_claim(simulate):
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
+    # The smaller ID wins the tie.
+    source, successor = min(system.shards, key=lambda shard: shard[1].state.myself.id)
+    target, _ = max((each for each in system.shards if source not in each), key=lambda s: s[0].state.myself.id)
+    assert successor.state.myself.id < target.state.myself.id
+    key, slot = next((key, key_slot(key)) for key in (b"a", b"b", b"c") if source.claims(key_slot(key)))
+    # So the successor asks for votes after the target has reserved its epoch, and before the target claims the slot.
+    system.world.network.latency_us = 5000
+
+    def interfere(_, reached):
+        if reached == "slot move: the source holds the requests on the slots":
+            system.ask(successor, "CLUSTER", "FAILOVER", "FORCE")
+        elif reached == "slot move: the target has the keys on disk, and is about to save its claim":
+            system.world.cut([target], system.nodes)
+
+    system.world.step_watchers.append(interfere)
+    demand(system, source, "SET", key, "moved")
+    system.ask(source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target.state.myself.id)
+    system.world.run(300)
+    is_acknowledged = system.call(target, "SET", key, "new") == b"OK"
+    system.heal()
+    system.wait_until_whole()
+    (owner,) = [node for node in system.nodes if node.claims(slot)]
+    assert system.call(owner, "GET", key) == (b"new" if is_acknowledged else b"moved")
