@@ -87,7 +87,7 @@ RULES: Final = (
         "has not synchronized since its start or demotion, and its files do not tell how much was written after them",
     ),
     Rule("missed", lambda _, g, n: sightings.lacks_writes(g, n, n.lineage), Copy.STALE, "lacks writes of the primary"),
-    Rule("left-early", sightings.has_left_early, Copy.STALE, "has lost its link long before the primary failed"),
+    Rule("left-early", sightings.has_left_early, Copy.STALE, "may have lost its link long before the failure"),
     Rule("other-origin", _has_other_origin, Copy.STALE, "has its data from a primary outside this group"),
     Rule("earlier-primary", _has_earlier_history, Copy.BEHIND, "has not followed the latest primary yet"),
     Rule("follower", lambda *_: True, Copy.CURRENT, "has followed the primary"),

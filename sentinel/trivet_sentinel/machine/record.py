@@ -147,7 +147,7 @@ def report_if_due(sentinel: Sentinel, group: Group, node: Node) -> None:
             node.report, node.report_due_ms = None, sentinel.now_ms + _RETRY_MS
             sentinel.wake_at(node.report_due_ms)
         if refusal.startswith("NOPERM") and refusal != node.report_refusal:
-            sentinel.log(f"{node.address} refuses REPLCONF. For replication-mode sync, give auth-user +replconf")
+            sentinel.log(f"{node.address} refuses REPLCONF, which protects its data. Give auth-user +replconf")
         node.report_refusal = refusal
 
     if report != node.report and links.send(
