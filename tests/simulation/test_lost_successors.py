@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.simulation.operating import MESSAGES_MS
 from trivet_deploy.internal.selftest.system import Deployment
 
 pytestmark = pytest.mark.long
@@ -88,6 +89,8 @@ def test_a_replica_that_was_stopped_knows_that_its_data_is_old(simulate):
     replica.pause()
     system.world.run(15_000)
     assert system.call(primary, "SET", "b", "newer") == b"OK"
+    # A power failure would destroy the report of this write on its way to the witnesses (E5).
+    system.world.run(MESSAGES_MS)
     primary.lose_power()
     replica.resume()
     system.heal(without=frozenset([primary]))

@@ -102,7 +102,6 @@ def test_a_lost_majority_needs_a_reset(simulate):
 
 def test_three_of_five_voters_with_few_rights_decide(simulate):
     rules = documented_rules("`sentinel auth-user`")
-    rules += documented_rules("`sentinel auth-user`, for `replication-mode sync`")
     lines = (f"sentinel auth-user {GROUP} watcher", f"sentinel auth-pass {GROUP} secret")
     settings = {"user": " ".join(["watcher", "on", ">secret", *rules])}
     system = simulate(Deployment(sentinels=5, settings=settings, sentinel_lines=lines))
