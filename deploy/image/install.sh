@@ -64,4 +64,5 @@ for name in redis-server redis-sentinel valkey-server valkey-sentinel docker-ent
 done
 ln -s redis-cli /opt/trivet/bin/valkey-cli
 cp deploy/image/health.sh /opt/trivet/bin/trivet-health
-/opt/trivet/bin/python -m compileall -q -j 0 -x '/numpy/.*tests/' /opt/trivet/lib
+# Bytecode that names its source by the time of modification would be ignored if a copy between layers changed that time.
+/opt/trivet/bin/python -m compileall -q -f -j 0 --invalidation-mode checked-hash -x '/numpy/.*tests/' /opt/trivet/lib

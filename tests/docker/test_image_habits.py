@@ -131,8 +131,11 @@ def test_the_user_of_the_image_can_do_nothing_else_as_root():
     assert docker("run", "--rm", IMAGE, "sh", "-c", script).split() == ["refused"] * 2
 
 
-def test_a_start_compiles_no_module():
-    lines = docker("run", "--rm", IMAGE, "sh", "-c", "PYTHONVERBOSE=1 redis-server --version 2>&1").splitlines()
+@pytest.mark.parametrize("before", ["true", "touch -c /opt/trivet/lib/*/site-packages/trivet_node/shell/*.py"])
+def test_a_start_compiles_no_module(before):
+    """A storage driver may change the times of the sources."""
+    script = f"{before} && PYTHONVERBOSE=1 redis-server --version 2>&1"
+    lines = docker("run", "--rm", "--user=root", IMAGE, "sh", "-c", script).splitlines()
     loaded = [line for line in lines if line.startswith("# code object from")]
     assert len(loaded) > 100
     assert [line for line in loaded if line.endswith(".py")] == []
