@@ -20,7 +20,7 @@ from trivet_deploy.internal.selftest.seeds import faults
 from trivet_deploy.internal.selftest.seeds.heavy_work import is_calm
 from trivet_deploy.internal.selftest.seeds.plan import Fault, Plan
 from trivet_deploy.internal.selftest.seeds.run import run_plan
-from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import GROUP, Deployment
 from trivet_wire.connection import ErrorReply
 
 pytestmark = pytest.mark.long
@@ -271,3 +271,52 @@ def test_a_partition_is_declined_if_there_is_only_one_other_machine():
     shape = Deployment(replicas=0, sentinels=0, mode="async")
     outcome = run_plan(Plan(0, shape, ["log"], (Fault(faults.partition, 0),), 500, 0, duration_ms=100))
     assert (outcome.failure, outcome.declined) == ("", {"partition": 1})
+
+
+def test_a_replica_that_is_cut_off_together_with_its_primary_need_not_lead(simulate):
+    """`Conditions.can_lead()` counts from when the stream could last reach it, although the primary still runs."""
+    system = simulate(attrs.evolve(VOTING, settings={"repl-timeout": 60}))
+    load, (primary, replica) = loaded(system), system.shards[0]
+    system.world.cut([primary], system.servers)
+    system.world.cut([replica], system.servers)
+    system.world.run(1000)
+    load.stop()
+    assert load.conditions.can_lead(replica)
+    system.world.run(12_000)
+    assert not load.conditions.can_lead(replica)
+
+
+@pytest.mark.parametrize("is_waiting", [True, False])
+def test_any_sentinel_failover_accepts_the_loss_once_the_shard_waits(simulate, is_waiting):
+    """`System.note_request()` takes the command for a forced failover only then."""
+    system = simulate(Deployment(mode="async"))
+    load, (primary, replica), sentinel = loaded(system), system.nodes, system.sentinels[0]
+    if is_waiting:
+        replica.kill()
+        system.world.run(500)
+        primary.kill()
+        replica.start()
+        run_until_logged(system, sentinel, "To accept the loss")
+    demand(system, sentinel, "SENTINEL", "FAILOVER", GROUP)
+    system.expect(lambda: replica.is_primary, "the failover")
+    assert check(load) == ({Reason.FORCED} if is_waiting else set())
+    assert (replica in system.forced_ms) == is_waiting
+
+
+def test_a_primary_restarts_after_a_handover_while_the_sentinels_are_in_tilt_mode(simulate):
+    """They still name it and decide nothing, so `Conditions` does not let it settle."""
+    system = simulate(Deployment(mode="async"))
+    load, (primary, replica) = loaded(system), system.nodes
+    for sentinel in system.sentinels:
+        sentinel.pause()
+    demand(system, primary, "FAILOVER")
+    system.world.run(2500)
+    for sentinel in system.sentinels:
+        sentinel.resume()
+    primary.kill()
+    system.world.run(100)
+    primary.start()
+    system.world.run(4500)
+    assert primary.is_primary
+    assert replica.is_primary
+    assert Reason.RETURNED in check(load)

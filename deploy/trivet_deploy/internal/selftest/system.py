@@ -161,6 +161,11 @@ class System:
         """Note that an operator sends a request."""
         if tuple(request) in (("CLUSTER", "FAILOVER", "FORCE"), ("CLUSTER", "FAILOVER", "TAKEOVER")):
             self.forced_ms[server] = self.world.now_ms
+        elif isinstance(server, SimulatedSentinel) and tuple(request[:2]) == ("SENTINEL", "FAILOVER"):
+            group = server.state.groups.get(str(request[2]))
+            # While a shard waits for its primary, the command accepts the loss (E3).
+            hosts = {node.address.host for node in group.nodes()} if group and group.wait else set()
+            self.forced_ms |= {node: self.world.now_ms for node in self.nodes if node.address in hosts}
 
     def others(self, *machines: Machine) -> list[Machine]:
         """Return all machines but these and the operator's."""

@@ -2,7 +2,7 @@
 
 A server has a fault while it does not run, is cut off from another, is far away, or has a bad disk or slow scripts. A
 node is settled when it has had neither a fault nor a new role for some time. Outside a cluster only sentinels tell a
-primary that it was replaced, so such a primary does not settle while a sentinel has a fault.
+primary that it was replaced, so such a primary does not settle while a sentinel has a fault or is in TILT mode.
 """
 
 import math
@@ -111,7 +111,8 @@ class Conditions:
             return node.has_run and node.server.role.is_replica and node in self._copies
         led_ms = max(self._led_ms.get(each, _NEVER) for each in self._system.shard_of(node))
         # As in Redis, the cluster's vote also counts the time since the failure, in which faults prevented an election.
-        has_expired = self._world.now_ms - led_ms > _VALID_MS * self._system.shape.time_scale
+        age_ms = self._world.now_ms - min(led_ms, self.reached_ms(node))
+        has_expired = age_ms > _VALID_MS * self._system.shape.time_scale
         if has_expired and not self._system.sentinels:
             return False
         return self.has_kept_up(node) and self._followers[node][1] > led_ms - _VALID_MS
@@ -199,8 +200,10 @@ class Conditions:
             return
         named = max(groups, key=lambda group: group.config_epoch).current_primary().address.host
         disturbed = [node for node in nodes if node.has_run and not self.is_settled(node)]
-        replaced = {node for node in disturbed if node.server.role.is_primary and node.address != named}
-        self._uncorrected = replaced if any(map(self._has_fault, sentinels)) else replaced & self._uncorrected
+        primaries = [node for node in disturbed if node.server.role.is_primary]
+        replaced = {node for node in primaries if node.address != named or node not in self._leaders}
+        are_hindered = any(self._has_fault(each) or each.state.in_tilt for each in sentinels)
+        self._uncorrected = replaced if are_hindered else replaced & self._uncorrected
 
     def _has_fault(self, server: SimulatedServer) -> bool:
         disk = server.storage
