@@ -55,6 +55,16 @@ def test_a_thread_causes_a_fault(cluster):
     assert SimulatedRunner.current.unrepeatable == []
 
 
+def test_a_thread_that_waits_for_the_event_loop_of_trio_takes_turns(server, unrepeatable):
+    def wait():
+        trio.from_thread.run(trio.sleep, 1)
+        return trio.from_thread.run_sync(time.monotonic)
+
+    started_at = time.monotonic()
+    assert trio.run(trio.to_thread.run_sync, wait) - started_at == pytest.approx(1, abs=0.0001)
+    assert unrepeatable == []
+
+
 def test_the_test_client_of_fastapi(server, unrepeatable):
     from fastapi import FastAPI  # noqa: PLC0415
     from fastapi.testclient import TestClient  # noqa: PLC0415

@@ -8,6 +8,7 @@ import contextlib
 import functools
 import math
 import pkgutil
+import queue
 import sys
 from typing import Any, Final, NoReturn
 
@@ -33,6 +34,8 @@ _NEEDED: Final = (
     *(f"_thread_cache:{name}" for name in ("THREAD_CACHE", "ThreadCache")),
     *(f"_io_epoll:EpollWaiters.{name}" for name in ("read_task", "write_task") if _QUEUE == "_epoll"),
 )
+# What `trio.from_thread` sends to the event loop.
+_MESSAGES_FROM_THREADS: Final = ("trio._threads:Run", "trio._threads:RunSync")
 # trio waits so long if it has no deadline.
 _LONGEST_WAIT_S: Final = 24 * 60 * 60
 
@@ -47,6 +50,15 @@ def install(undo: contextlib.ExitStack, world: World) -> None:
     replace(undo, run, "_r", world.random_for("trio"))
     # The idle threads of the present cache take no turns.
     replace(undo, cache, "THREAD_CACHE", cache.ThreadCache())
+    for name in filter(_exists, _MESSAGES_FROM_THREADS):
+        kind = pkgutil.resolve_name(name)
+        replace(undo, kind, "__init__", functools.partialmethod(_init_with_new_queue, kind.__init__))
+
+
+def _init_with_new_queue(message: Any, init: Any, /, *arguments: Any, **keywords: Any) -> None:
+    """trio has kept the real class of the queue. A thread that waited in such a queue would continue out of turn."""
+    init(message, *arguments, **keywords)
+    object.__setattr__(message, "queue", queue.SimpleQueue())
 
 
 def _exists(name: str) -> bool:
@@ -80,12 +92,12 @@ def _get_events(manager: Any, get_events: Any, timeout_s: float) -> Any:
         return get_events(manager, timeout_s)
     # In guest mode, as in the tests of anyio, a thread waits for the events. Only its caller knows the runner.
     runner = getattr(_TRIO._core._run.GLOBAL_RUN_CONTEXT, "runner", None) or sys._getframe(1).f_locals["self"].runner
-    queue = getattr(manager, _QUEUE)
+    poller = getattr(manager, _QUEUE)
     has_deadline = timeout_s < _LONGEST_WAIT_S or runner.deadlines.next_deadline() < math.inf
     try:
         return wait_for(
             lambda left_s: get_events(manager, timeout_s if left_s is None else left_s),
-            functools.partial(real.is_ready, queue.fileno()),
+            functools.partial(real.is_ready, poller.fileno()),
             timeout_s if has_deadline else None,
             lambda: _awaited(manager),
             lambda: "\n".join(_task_texts(runner.main_task)),
