@@ -73,7 +73,9 @@ class Node:
     confirmed_at = -math.inf
     # The script that the server has last lacked, and when a caller has begun to send its source.
     loading: tuple[bytes | None, float] = None, 0.0
-    failed_at = _refused_at = _pinged_at = -math.inf
+    failed_at = _pinged_at = -math.inf
+    # When the server has refused a link, unless it has accepted one since. A timeout is no refusal.
+    _refused_at = -math.inf
     # No link has become ready since the last one has failed.
     _is_failing = False
     _has_confirmed_writes = False
@@ -229,7 +231,7 @@ class Node:
         self._nodes.login.supply(link)
 
     def link_ready(self, link: Link) -> None:
-        self._is_failing = False
+        self._is_failing, self._refused_at = False, -math.inf
         self._opening.discard(link)
         self._open_waiting()
 
@@ -274,9 +276,11 @@ class Node:
             if now - self.failed_at > _LEAVING_S and (link.was_ready or not self._is_failing):
                 self._host.report(ConnectionFailed(link.address, describe(link.failure)))
             self.failed_at, self._is_failing = now, True
-            self._refused_at = self._refused_at if link.was_ready else now
+            has_timed_out = isinstance(link.failure, TimeoutError)
+            if not link.was_ready and not has_timed_out:
+                self._refused_at = now
             # A frozen node would take a write on each spare link. The handshake of a new link keeps it unsent.
-            for spare in list(self.spare) if link.was_ready and isinstance(link.failure, TimeoutError) else ():
+            for spare in list(self.spare) if link.was_ready and has_timed_out else ():
                 spare.close()
             if link in self._opening:
                 # Each waiting link would make the same attempt. Their borrowers wait behind the shard's probe instead.

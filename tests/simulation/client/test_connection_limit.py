@@ -181,6 +181,17 @@ async def test_a_large_request_takes_the_shared_link_of_a_server_that_accepts_no
         assert monotonic() - started_at < 0.5
 
 
+@pytest.mark.parametrize("fault", ["paused", "clients_cut"])
+async def test_an_outage_does_not_send_an_oversized_request_to_the_shared_link(shell, trivet_server, fault):
+    """Its own link fails to open, as at `maxclients`. But this server accepts links again afterwards."""
+    async with connect(shell, trivet_server, connect_timeout_s=1) as client:
+        await client.config_set("proto-max-bulk-len", 1_100_000)
+        outage = partial(lasting, getattr(trivet_server, fault)(), 1.5)
+        oversized = partial(after, 0.1, client.set, "a", bytes(1_200_000))
+        _, error, shared_id = await together(outage, oversized, partial(after, 0.05, client.execute, "CLIENT", "ID"))
+        assert isinstance(error, ClientError) and await client.execute("CLIENT", "ID") == shared_id
+
+
 @pytest.mark.xfail(strict=True, reason="a link that asks for receipts cannot wait behind calls that block for ever")
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_the_limit_holds_while_the_client_asks_for_receipts(shell, trivet_sentinels, most_links):
