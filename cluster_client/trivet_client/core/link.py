@@ -431,7 +431,7 @@ class Link:
         self._window.trailer_for = trailer_for
 
     def open_session(self, session: Numbering, opening: Exchange) -> None:
-        """Send `opening` next and alone. Its `on_end` must give the session its ID, or drop the session."""
+        """Send `opening` next and alone. Its `on_end` must give the session its ID, drop it, or close the link."""
         self.submit(opening)
         self._queued.move_to_end(opening, last=False)
         self._window.session = session

@@ -24,6 +24,9 @@ close        A link that closes without a fault ends its session, and does not w
 A session belongs to one link. The link that resumes it only fetches the receipts, and closes it. So the numbers never
 continue on another link, and a second RESUME gets the same answer as the first.
 
+At `max_connections_per_node`, a question cannot wait for a place, because borrowers may block for ever. It is then the
+last request of the shared link. The calls behind it are still unsent, and take the next shared link.
+
 The callers keep their deadlines, and one that gives up withdraws its exchange. Nothing here sends a caller's request:
 the batch does that in its next round.
 """
@@ -192,8 +195,7 @@ class Resumption(Job):
     def __init__(self, session: Session) -> None:
         self.waiting: dict[CoveredExchange, None] = {}
         self._session = session
-        self._asked: dict[Address, tuple[Link, Exchange]] = {}
-        self._failures: dict[Address, int] = {}
+        self._asked: set[Address] = set()
         self._next_at: dict[Address, float] = {}
         self._strangers: set[Address] = set()
 
@@ -210,14 +212,11 @@ class Resumption(Job):
             self._settle(self._session.sent, ())
             return math.inf
         machine.discovery.request(search_pause_s(now - self._started_at))
-        due_at = now + TICK_S
         for address in candidates:
-            if address not in self._asked and address not in machine.router.fetched.failed:
-                if now >= self._next_at.get(address, now):
-                    self._ask(address)
-                else:
-                    due_at = min(due_at, self._next_at[address])
-        return due_at
+            is_due = address not in self._asked and now >= self._next_at.get(address, now)
+            if is_due and address not in machine.router.fetched.failed:
+                self._ask(address)
+        return now + TICK_S
 
     def search_ended(self, has_changed: bool) -> None:
         if has_changed:
@@ -230,10 +229,6 @@ class Resumption(Job):
         self.waiting = {each: None for each in self.waiting if not (each.is_settled or each.is_read)}
 
     def finish(self) -> None:
-        asked, self._asked = self._asked, {}
-        for link, exchange in asked.values():
-            link.withdraw(exchange)
-            link.close()
         self.machine.shards.note_settled(self)
         super().finish()
 
@@ -245,33 +240,37 @@ class Resumption(Job):
         return list(dict.fromkeys([*topology.primaries, *sorted(members)]))
 
     def _ask(self, address: Address) -> None:
-        session = self._session
+        session, node = self._session, self.machine.nodes.at(address)
+        link = node.dedicated_link() if node.has_room(1) else node.shared_link()
+        if link.session is not None and not link.session.id:
+            # Another question, or RECEIPTS OPEN, has the link until its answer.
+            return
         received = min(exchange.received for exchange in self.waiting)
-        request = pack_command(("RECEIPTS", "RESUME", session.id, received, session.sent))
-        link = self.machine.nodes.at(address).dedicated_link()
-        exchange = Exchange(request, 1, partial(self._answered, link))
-        self._asked[address] = link, exchange
-        link.submit(exchange)
+        requests = [] if link.session is None else [_CLOSE]
+        requests.append(pack_command(("RECEIPTS", "RESUME", session.id, received, session.sent)))
+        question = Exchange(b"".join(requests), len(requests), partial(self._answered, link))
+        self._asked.add(address)
+        link.open_session(Session(session.members), question)
 
-    def _answered(self, link: Link, exchange: Exchange) -> None:
-        del self._asked[link.address]
-        match exchange.replies[0] if exchange.replies else None:
+    def _answered(self, link: Link, question: Exchange) -> None:
+        answer = question.replies[-1] if question.failure is None else None
+        if isinstance(answer, list):
+            link.send_at_close(_CLOSE)
+        link.close()
+        self._asked.remove(link.address)
+        match answer:
+            case _ if self.is_done:
+                pass
             case [int(last), list(receipts)]:
                 self._settle(last, receipts)
-                link.send_at_close(_CLOSE)
             case ErrorReply(code="NOSESSION"):
                 self._settle(self._session.sent, ())
-            case reply:
-                self._pause(link.address, isinstance(reply, ErrorReply) and reply.code in _STRANGER_CODES)
-        link.close()
-
-    def _pause(self, address: Address, is_stranger: bool) -> None:
-        host = self.machine.host
-        failures = self._failures[address] = self._failures.get(address, 0) + 1
-        pause_s = _STRANGER_PAUSE_S if is_stranger else self.machine.router.backoff_s(failures)
-        self._next_at[address] = host.now() + pause_s
-        (self._strangers.add if is_stranger else self._strangers.discard)(address)
-        host.tick_by(host.now() if is_stranger else self._next_at[address])
+            case ErrorReply(code=code) if code in _STRANGER_CODES:
+                self._strangers.add(link.address)
+                self._next_at[link.address] = self.machine.host.now() + _STRANGER_PAUSE_S
+            case _:
+                self._strangers.discard(link.address)
+                self._next_at[link.address] = self.machine.host.now() + TICK_S
 
     def _settle(self, last: int, receipts: Sequence[bytes | None]) -> None:
         for exchange in self.waiting:

@@ -192,7 +192,6 @@ async def test_an_outage_does_not_send_an_oversized_request_to_the_shared_link(s
         assert isinstance(error, ClientError) and await client.execute("CLIENT", "ID") == shared_id
 
 
-@pytest.mark.xfail(strict=True, reason="a link that asks for receipts cannot wait behind calls that block for ever")
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_the_limit_holds_while_the_client_asks_for_receipts(shell, trivet_sentinels, most_links):
     async def write():
@@ -204,3 +203,32 @@ async def test_the_limit_holds_while_the_client_asks_for_receipts(shell, trivet_
     async with connect(shell, trivet_sentinels, max_connections_per_node=4) as client:
         await together(write, *[partial(client.blpop, "list")] * 5)
     assert most_links() == 4
+
+
+@pytest.mark.trivet_sentinels(sync=True)
+async def test_receipts_do_not_wait_for_calls_that_block_for_ever(shell, trivet_sentinels, most_links):
+    """A waiting call takes the place of the broken link. The shared link has unanswered writes all the time."""
+
+    async def count(key):
+        return [await client.incr(key) for _ in range(20)]
+
+    async def break_a_blocked_link():
+        await anyio.sleep(0.2)
+        lines = (await observer.execute("CLIENT", "LIST")).splitlines()
+        blocked = next(line for line in lines if b"cmd=blpop" in line)
+        await observer.execute("CLIENT", "KILL", "ID", blocked.split()[0].removeprefix(b"id="))
+        # This is longer than the call's time for its receipts.
+        await anyio.sleep(3)
+        await observer.rpush("list", *range(5))
+
+    async with (
+        connect(shell, trivet_sentinels, max_connections_per_node=4, retry_timeout_s=2) as client,
+        connect(shell, trivet_sentinels) as observer,
+        trivet_sentinels.clients_slow(10),
+    ):
+        writers = [partial(after, number * 0.007, count, f"count-{number}") for number in range(3)]
+        results = await together(break_a_blocked_link, *writers, *[partial(client.blpop, "list")] * 5)
+    assert results[1:4] == [list(range(1, 21))] * 3
+    assert sorted(int(element) for _, element in results[4:]) == list(range(5))
+    # One of these is the observer's.
+    assert most_links() == 5
