@@ -168,11 +168,12 @@ class Batch(Job):
         machine, first = self.machine, self.open[0]
         limit = math.inf if self._is_patient else self.options.max_waiting_calls
         reads = filter(machine.router.replicas_for, self.open if self.options.read_from_replicas else ())
+        due_at = self._tick_in_queue(self.deadline.lap_started_at)
         if first.has_alternative and not first.may_have_written and machine.shards.obstacle(first):
             first.decision, first.outcome = _RETURN, ShardSkipped(first.last_cause)
             self.finish()
-        elif machine.shards.join(self, self.open, self._tick_in_queue(self.deadline.lap_started_at), reads, limit):
-            machine.park(self)
+        elif machine.shards.join(self, self.open, reads, limit):
+            machine.park(self, due_at)
         else:
             self.give_up(f"now, because max_waiting_calls ({limit}) wait for its shard")
 

@@ -45,19 +45,17 @@ class _OlderEpoch(NoAnswer):
 
 @define(eq=False, repr=False)
 class Discovery:
-    """Searches over the links of `nodes`, and calls `on_end` after each search."""
+    """Searches over the links of `nodes`. After each search, it tells `on_end` whether it has taken a new cluster."""
 
     _host: Host
     _source: Source
     _options: Options
     _nodes: Nodes
     _rng: random.Random
-    _on_end: Callable[[], None]
+    _on_end: Callable[[bool], None]
     topology: Topology = EMPTY
     # Why the latest search has found nothing, or None.
     failure: ClientError | None = None
-    # The topology has no node in common with the one before it.
-    is_new_cluster: bool = False
     searches_started: int = 0
     searches_ended: int = 0
     _epoch: int = 0
@@ -178,11 +176,11 @@ class Discovery:
             self._pass_over(address, NoAnswer("it belongs to another cluster"))
 
     def _accept(self, answer: Answer) -> None:
-        self.is_new_cluster = self._source.membership.is_foreign(answer.membership)
+        is_new_cluster = self._source.membership.is_foreign(answer.membership)
         self.topology, self._epoch, self._source.membership = answer.topology, answer.epoch, answer.membership
         self._source.fallbacks = answer.fallbacks
         self._older_since = self._doubtful_since = math.inf
-        self._end(None)
+        self._end(None, is_new_cluster)
 
     def _pass_over(self, address: Address, failure: Exception) -> None:
         self._failures[address] = failure
@@ -215,10 +213,10 @@ class Discovery:
         causes = "; ".join(f"{address}: {describe(error)}" for address, error in self._failures.items())
         self._end(next(rejections, None) or ClusterUnavailable(f"no server could be asked: {causes}"))
 
-    def _end(self, failure: ClientError | None) -> None:
+    def _end(self, failure: ClientError | None, is_new_cluster: bool = False) -> None:
         self.stop()
         self.failure = failure
         self.searches_ended = self.searches_started
         self._ended_at = self._host.now()
         self._host.tick_by(self._next_step_at())
-        self._on_end()
+        self._on_end(is_new_cluster)

@@ -249,7 +249,7 @@ class _Queue:
         if not self.is_paused:
             feeds.attempts += 1
             self.is_paused, self.calls = True, [feeds.call_for(self._address)]
-            feeds.machine.shards.join(self, self.calls, math.inf, (), feeds.machine.options.max_waiting_calls)
+            feeds.machine.shards.join(self, self.calls, (), feeds.machine.options.max_waiting_calls)
             feeds.machine.discovery.request(search_pause_s(feeds.attempts * BACKOFF_MAX_S))
 
     def resume(self) -> None:
@@ -262,9 +262,6 @@ class _Queue:
             next(iter(self.subscribers)).retry(self._address)
             if self.subscribers and (feed := feeds.open.get(self._address)) and feed.requests:
                 self.pause()
-
-    def tick(self, now: float) -> float:
-        return math.inf
 
 
 class Feeds(Job):

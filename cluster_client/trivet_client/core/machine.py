@@ -1,7 +1,8 @@
 """The state of one client in one shell, and the jobs that its callers wait for.
 
 A shell calls `job.start(machine)`, and lets the caller wait until `job.is_done`. If the caller is cancelled, the shell
-calls `job.cancel()`. No job has a timer of its own: the machine's tick() visits all that are not parked.
+calls `job.cancel()`. No job has a timer of its own: the machine's tick() visits all that are not parked, and a parked
+one at the time that it has asked for.
 
 A signal handler can raise an exception at any point, and leave everything half changed. The shell then closes all
 sockets and calls recover(). That trusts no callback: it discards all links, and each job looks at its own state.
@@ -27,13 +28,12 @@ from trivet_client.core.sources import Source
 from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionRejected
 from trivet_client.events import TopologyChanged
 from trivet_client.options import Options
-from trivet_client.topology import EMPTY, Topology
+from trivet_client.topology import EMPTY, Topology, first_slots
 from trivet_wire.addresses import Address
 
 CLOSED: Final = "the client was closed"
 # Jobs whose times are closer than this share a tick.
 _SHORTEST_TICK_S: Final = 0.004
-_LAST_REPLIES_S: Final = 1.0
 
 
 class Job:
@@ -89,7 +89,7 @@ class Machine:
         self.knows_replicas = source.knows_replicas
         self.is_closed = False
         self.jobs: dict[Job, None] = {}
-        # The jobs that wait for a shard or a signal, with the time at which they return to `jobs` at the latest.
+        # The jobs that wait for a shard or a signal, with the time of their next tick. `_alarms` is a heap of these.
         self.parked: dict[Job, float] = {}
         self._alarms: list[tuple[float, int, Job]] = []
         self._alarm_numbers = itertools.count()
@@ -115,6 +115,8 @@ class Machine:
     def unpark(self, job: Job) -> None:
         self.jobs[job] = None
         self.parked.pop(job, None)
+        if not self.parked:
+            self._alarms.clear()
 
     def tick(self) -> None:
         now = self.host.now()
@@ -122,7 +124,7 @@ class Machine:
         times.append(self.shards.tick(now))
         if self.nodes.has_slow_node(now, besides=self.shards.troubled):
             self.discovery.request()
-        times.append(self._unpark_due(now))
+        times.append(self._tick_parked(now))
         times += [job.tick(now) for job in list(self.jobs) if not job.is_done]
         times.append(self.discovery.tick(now))
         self.host.tick_by(max(min(times), now + _SHORTEST_TICK_S))
@@ -165,15 +167,18 @@ class Machine:
         if self.cache is not None:
             self.cache.clear()
 
-    def _unpark_due(self, now: float) -> float:
+    def _tick_parked(self, now: float) -> float:
         """Return the time of the next alarm."""
         if len(self._alarms) > 2 * len(self.parked):
-            # A reader with a long timeout leaves an alarm behind for each message.
-            self._alarms = sorted(each for each in self._alarms if self.parked.get(each[2]) == each[0])
+            # Most alarms belong to jobs that have left, and would keep their values in memory.
+            times = ((until, job) for job, until in self.parked.items() if until < math.inf)
+            self._alarms = sorted((until, next(self._alarm_numbers), job) for until, job in times)
         while self._alarms and self._alarms[0][0] <= now:
             until, _, job = heapq.heappop(self._alarms)
             if self.parked.get(job) == until:
-                self.unpark(job)
+                due_at = job.tick(now)
+                if job in self.parked:
+                    self.park(job, max(due_at, now + _SHORTEST_TICK_S))
         return self._alarms[0][0] if self._alarms else math.inf
 
     def _wants_late_replies(self, link: Link) -> bool:
@@ -186,31 +191,28 @@ class Machine:
     def _request_topology(self) -> None:
         self.discovery.request()
 
-    def _search_ended(self) -> None:
-        topology = self.discovery.topology
-        is_new_cluster = self.discovery.failure is None and self.discovery.is_new_cluster
-        has_changed = is_new_cluster or topology != self.router.fetched
-        primaries, moves = _primaries(self.router.fetched), self.router.moves
+    def _search_ended(self, is_new_cluster: bool) -> None:
+        router, topology = self.router, self.discovery.topology
+        former, moves, served_before = router.fetched, router.moves, router.primary_of
+        has_changed = is_new_cluster or topology != former
         if self.discovery.failure is None:
-            if has_changed or self.router.moves:
-                served_before = self.router.primary_of
-                self.router.use_topology(topology)
-                if self.cache is not None and served_before != self.router.primary_of:
+            if has_changed or moves:
+                router.use_topology(topology)
+                if self.cache is not None and served_before != router.primary_of:
                     self.cache.clear()
             self.nodes.use_topology(topology, self.host.now())
-        has_moved = not self.discovery.has_doubts and self.router.confirm_moves()
+        has_moved = not self.discovery.has_doubts and router.confirm_moves()
         if has_changed:
             self.host.report(TopologyChanged(topology, is_new_cluster))
+            for shard, slot in first_slots(former).items():
+                if shard.primary not in topology.primaries:
+                    self.shards.await_last_replies(shard.primary, slot)
         is_rejected = topology is EMPTY and isinstance(self.discovery.failure, ConnectionRejected)
         jobs = [*self.jobs, *(self.parked if is_rejected else ())]
         # Calls may wait for a node that only a redirection had named.
-        has_lost_moves = any(self.router.primary_of[slot] != address for slot, address in moves.items())
-        for address, slot in {address: slot for slot, address in primaries if address and has_changed}.items():
-            link = None if address in topology.primaries else self.nodes.at(address).plain_link
-            if link is not None and link.expects_replies and link.session is not None:
-                LastReplies(link, slot).start(self)
+        has_lost_moves = any(router.primary_of[slot] != address for slot, address in moves.items())
         if has_changed or has_moved or has_lost_moves:
-            self.shards.topology_changed(has_lost_moves or primaries != _primaries(self.router.fetched))
+            self.shards.topology_changed(has_lost_moves or _primaries(former) != _primaries(router.fetched))
         for job in jobs:
             if not job.is_done:
                 job.search_ended(has_changed or has_moved)
@@ -218,25 +220,6 @@ class Machine:
 
 def _primaries(topology: Topology) -> list[tuple[int, Address | None]]:
     return [(first, None if shard is None else shard.primary) for first, shard in topology.ranges]
-
-
-class LastReplies(Job):
-    """Holds a shard's new calls for a moment, until its former primary has redirected earlier ones or has failed."""
-
-    def __init__(self, link: Link, slot: int) -> None:
-        self._link = link
-        self._slot = slot
-
-    def start(self, machine: Machine) -> None:
-        self._deadline = machine.host.now() + _LAST_REPLIES_S
-        super().start(machine)
-        machine.shards.note_unsettled(self, self._slot)
-
-    def tick(self, now: float) -> float:
-        if now >= self._deadline or not self._link.expects_replies:
-            self.machine.shards.note_settled(self)
-            self.finish()
-        return now + TICK_S
 
 
 class Refresh(Job):
@@ -304,8 +287,6 @@ class Until(Job):
     def tick(self, now: float) -> float:
         if now >= self._deadline:
             self.finish()
-        else:
-            self.machine.park(self, self._deadline)
         return self._deadline
 
     def is_endless(self) -> bool:

@@ -18,7 +18,6 @@ stop others, so they share one further queue, which they leave together after a 
 """
 
 import enum
-import heapq
 import itertools
 import math
 from collections import deque
@@ -53,6 +52,7 @@ _SHORTEST_IDLE_PAUSE_S: Final = 1.0
 _LONGEST_IDLE_PAUSE_S: Final = 15.0
 # A replica can refuse reads too, as with CLUSTERDOWN. So the waiting reads try it only this often.
 _READERS_PAUSE_S: Final = 1.0
+_LAST_REPLIES_S: Final = 1.0
 _LASTING_S: Final = 1.0
 # A silent shard has failed up to this long before the client suspects it.
 _UNNOTICED_S: Final = 1.0
@@ -66,14 +66,12 @@ class State(enum.Enum):
 
 
 class Waiter(Protocol):
-    """What a queue needs from a batch."""
+    """What a queue needs from a batch. The machine, which parks the batch, keeps its deadline."""
 
     started_at: float
     calls: Sequence[Call]
 
     def resume(self) -> None: ...
-
-    def tick(self, now: float) -> float: ...
 
 
 class ShardState:
@@ -138,7 +136,6 @@ class Shards:
         self._nodes = nodes
         self._discovery = discovery
         self._clustered = clustered
-        self._numbers = itertools.count()
         self._resumed_at = 0.0
         self.outages = Outages(host, self.primary_at)
         router.is_working = self.is_working
@@ -151,9 +148,9 @@ class Shards:
         self._pausing = ShardState(NOWHERE, None, 0.0)
         self._backlog: list[Waiter] = []
         self._is_resuming = False
-        # For each job that waits for the outcomes of sent calls, a slot of its shard.
+        # For each job or link that waits for the outcomes of sent calls, a slot of its shard.
         self._unsettled: dict[object, int] = {}
-        self._deadlines: list[tuple[float, int, Waiter]] = []
+        self._last_replies_until: dict[Link, float] = {}
 
     def primary_of(self, call: Call) -> Address:
         """Return the primary of the call's shard, also if it has failed."""
@@ -239,12 +236,19 @@ class Shards:
         self._unsettled.pop(job, None)
         self._host.tick_by(self._host.now())
 
+    def await_last_replies(self, former_primary: Address, slot: int) -> None:
+        """Hold a shard's new calls for a moment, until its former primary has redirected earlier ones or has failed."""
+        link = self._nodes.at(former_primary).plain_link
+        if link is not None and link.expects_replies and link.session is not None:
+            self._last_replies_until[link] = self._host.now() + _LAST_REPLIES_S
+            self.note_unsettled(link, slot)
+
     def _may_probe(self, shard: ShardState) -> bool:
         return not shard.has_backlog and shard.primary not in map(self.primary_at, self._unsettled.values())
 
     # The queues.
 
-    def join(self, waiter: Waiter, calls: Sequence[Call], deadline: float, reads: Iterable[Call], limit: float) -> bool:
+    def join(self, waiter: Waiter, calls: Sequence[Call], reads: Iterable[Call] = (), limit: float = math.inf) -> bool:
         """Let a batch wait until some of its calls can be sent. Return False if a queue has `limit` waiters.
 
         `reads` are those of the calls that a replica may run.
@@ -259,12 +263,7 @@ class Shards:
         # Calls that only pause belong to any shard, and their shards may be well.
         if any(len(shard.queue) >= limit for shard in shards if shard is not self._pausing):
             return False
-        if len(self._deadlines) > 2 * len(self.awaited):
-            # Most entries belong to batches that have left, and would keep their values in memory.
-            self._deadlines = sorted({each[2]: each for each in self._deadlines if each[2] in self.awaited}.values())
         self.awaited[waiter] = shards
-        heapq.heappush(self._deadlines, (deadline, next(self._numbers), waiter))
-        self._host.tick_by(deadline)
         for shard in shards:
             if not shard.queue:
                 if shard.probe_at > (now := self._host.now()) + BACKOFF_MAX_S:
@@ -279,8 +278,6 @@ class Shards:
         for shard in self.awaited.pop(waiter, ()):
             del shard.queue[waiter]
             shard.readers.pop(waiter, None)
-        if not self.awaited:
-            self._deadlines.clear()
 
     def topology_changed(self, has_new_primaries: bool) -> None:
         now = self._host.now()
@@ -336,6 +333,10 @@ class Shards:
             if shard.state is State.WELL:
                 shard.state, shard.cause = State.SUSPECT, f"{link.address}: no reply in time"
                 shard.probe_on(link)
+        for link, until in list(self._last_replies_until.items()):
+            if now >= until or not link.expects_replies:
+                del self._last_replies_until[link]
+                self.note_settled(link)
         if self._backlog:
             self._resume_portion(min(max(_SMALLEST_PORTION, int((now - self._resumed_at) * _RESUMED_PER_S)), WINDOW))
         for shard in list(self.troubled.values()):
@@ -346,14 +347,10 @@ class Shards:
                 self._look_elsewhere(shard, now)
         if now >= self._pausing.probe_at:
             self._resume(self._pausing.queue)
-        while self._deadlines and self._deadlines[0][0] <= now:
-            _, number, waiter = heapq.heappop(self._deadlines)
-            if waiter in self.awaited and (deadline := waiter.tick(now)) > now:
-                heapq.heappush(self._deadlines, (deadline, number, waiter))
         times = [now if self._backlog else math.inf, self.outages.tick(now, self.troubled)]
         times += [shard.probe_at for shard in self.troubled.values() if shard.link is None and self._may_probe(shard)]
         times.append(self._pausing.probe_at if self._pausing.queue else math.inf)
-        return min(*times, self._deadlines[0][0] if self._deadlines else math.inf)
+        return min(times)
 
     def _look_elsewhere(self, shard: ShardState, now: float) -> None:
         """Look for a new primary, and for a replica that serves the waiting reads."""

@@ -129,7 +129,6 @@ class Subscriber(Job):
             causes = filter(None, map(self._feeds.causes.get, self._waiting))
             cause = self.machine.cause_of_delay(next(causes, self._cause))
             self.fail(ClusterUnavailable(f"no node accepts the subscription; last: {cause}"))
-        self.machine.park(self, due_at)
         return due_at
 
     def finish(self) -> None:
@@ -180,6 +179,7 @@ class Subscriber(Job):
         self._waiting, self._requested, self._unconfirmed = {}, {}, set()
         self._inbox_bytes = sum(_size_bytes(entry) for entry in self.inbox if isinstance(entry, list))
         self._has_gap, self._cause = self._has_begun, cause
+        self.machine.park(self, self.machine.host.now())
         if self._topics:
             self._wait(NOWHERE, self._topics)
         self.check_completion()
