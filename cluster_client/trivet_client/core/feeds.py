@@ -15,9 +15,9 @@ the broken one, it asks the node for the missed messages. There is a gap only if
 
 import math
 from collections import OrderedDict, deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import partial
-from typing import Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from trivet_client.arguments import pack_command
 from trivet_client.core.bookmarks import ask_for_messages
@@ -57,9 +57,8 @@ class Receiver(Protocol):
     def confirmed(self, feed: "Feed", topic: Topic) -> None: ...
     def refused(self, topic: Topic, error: ClientError) -> None: ...
     def lost(self, feed: "Feed", topic: Topic, cause: str) -> None: ...
-    def retry(self, address: Address) -> None: ...
+    def place(self, topics: Collection[Topic]) -> None: ...
     def follow_topology(self) -> None: ...
-    def restart(self, cause: str) -> None: ...
     def deliver(self, message: list[bytes]) -> None: ...
     def add_gap(self, cause: str) -> None: ...
     def fail(self, error: ClientError) -> None: ...
@@ -73,6 +72,10 @@ class _Request(NamedTuple):
     subscribers: list[Receiver]
 
 
+# The subscribers of each topic, with the request whose confirmation they await. None means that they receive.
+_Topics = dict[Topic, dict[Receiver, _Request | None]]
+
+
 class Feed:
     """The link to one node."""
 
@@ -83,10 +86,7 @@ class Feed:
         self.bookmarks = ask_for_messages(feeds.machine, self.link)
         # The messages since the latest bookmark.
         self.held: list[list[bytes]] = []
-        # The messages that have come during a break. They count only after a gap: the missed ones include them.
-        self.early: list[list[bytes]] = []
-        # The subscribers of each topic, with the request whose confirmation they await. None means that they receive.
-        self.topics: dict[Topic, dict[Receiver, _Request | None]] = {}
+        self.topics: _Topics = {}
         # The unanswered requests, and the latest of them for each topic.
         self.requests: deque[_Request] = deque()
         self._latest: dict[Topic, _Request] = {}
@@ -102,7 +102,7 @@ class Feed:
     def leave(self, subscriber: Receiver, topic: Topic) -> None:
         _discard(self.topics, topic, subscriber)
         if not self.topics:
-            self._feeds.close(self)
+            self.link.close()
         elif topic not in self.topics and not self.link.is_closed:
             self._unsubscribe(topic)
 
@@ -134,12 +134,15 @@ class Feed:
                 continue
             if refusal is None:
                 self.topics[topic][subscriber] = None
+                if self._feeds.broken is not None:
+                    self._feeds.broken.unconfirmed.discard((topic, subscriber))
                 subscriber.confirmed(self, topic)
             elif refusal.code in _TEMPORARY_CODES:
                 _discard(self.topics, topic, subscriber)
                 subscriber.lost(self, topic, f"{self.address} answered {str(refusal)!r}")
             else:
                 subscriber.refused(topic, server_error(refusal))
+        self._feeds.check_break()
 
     def _intercept(self, reply: Reply) -> bool:
         if isinstance(reply, ErrorReply):
@@ -173,64 +176,31 @@ class Feed:
         if self._feeds.broken is None:
             _deliver(held, self.topics)
         else:
-            self.early += held
+            self._feeds.broken.early += held
 
 
 class Break:
-    """What subscribers keep from a broken link, until a primary has sent the messages that they have missed (B2).
-
-    `confirmed` has the link's topics with their subscribers. No bookmark has followed the messages in `held`.
-    """
+    """What subscribers keep from a broken link, until a primary has sent the messages that they have missed (B2)."""
 
     def __init__(self, feed: Feed, confirmed: Iterable[tuple[Topic, Receiver]], cause: str) -> None:
-        self.topics_of: dict[Receiver, set[Topic]] = {}
+        self.feed = feed
+        self.topics: _Topics = {}
         for topic, subscriber in confirmed:
-            self.topics_of.setdefault(subscriber, set()).add(topic)
-        # The question waits only for these. If it waited for newcomers too, a steady flow of them would prevent it.
-        self.unplaced = set(self.topics_of)
+            self.topics.setdefault(topic, {})[subscriber] = None
         self.cause = cause
-        self.held = feed.held
-        self._bookmarks = feed.bookmarks
-        self._asked: Link | None = None
-        self._questions = 0
+        self.unanswered = 0
+        self.await_next_link()
+
+    def await_next_link(self) -> None:
+        # The question waits only for these. If it waited for newcomers too, a steady flow of them would prevent it.
+        self.unconfirmed = set(_pairs(self.topics))
+        self.has_asked = False
+        # The messages that the next link gets meanwhile. They count only after a gap: the missed ones include them.
+        self.early: list[list[bytes]] = []
 
     def forget(self, topic: Topic, subscriber: Receiver) -> None:
-        self.topics_of.get(subscriber, set()).discard(topic)
-        if not self.topics_of.get(subscriber):
-            self.topics_of.pop(subscriber, None)
-
-    def note_placed(self, subscriber: Receiver, is_placed: bool) -> None:
-        self.unplaced.discard(subscriber)
-        if not is_placed and subscriber in self.topics_of:
-            self.unplaced.add(subscriber)
-
-    def receivers(self) -> dict[Topic, dict[Receiver, None]]:
-        found: dict[Topic, dict[Receiver, None]] = {}
-        for subscriber, topics in self.topics_of.items():
-            for topic in topics:
-                found.setdefault(topic, {})[subscriber] = None
-        return found
-
-    def ask(self, feed: Feed, on_answer: Callable[[Reply], None]) -> None:
-        """Ask once on a link that has all topics. `on_answer` gets `[bookmark, messages]` or an error, perhaps at once.
-
-        It gets nothing if the link breaks.
-        """
-        if feed.link is self._asked:
-            return
-        self._asked = feed.link
-        self._questions += 1
-        if (obstacle := feed.bookmarks.obstacle(self._bookmarks)) is not None:
-            on_answer(obstacle)
-        elif self._questions > _UNANSWERED_MAX:
-            on_answer(ErrorReply("ERR the node does not send the missed messages (client-output-buffer-limit)"))
-        else:
-            request = pack_command(("RECEIPTS", "SINCE", MESSAGES, self._bookmarks.text))
-            feed.link.submit(Exchange(request, 1, lambda it: on_answer(it.replies[0]) if it.replies else None))
-
-    def postpone(self) -> None:
-        """Do not count the latest question: the node has said that it can answer later."""
-        self._questions -= 1
+        _discard(self.topics, topic, subscriber)
+        self.unconfirmed.discard((topic, subscriber))
 
 
 class _Queue:
@@ -239,17 +209,16 @@ class _Queue:
     def __init__(self, feeds: "Feeds", address: Address) -> None:
         self.started_at = feeds.machine.host.now()
         self.calls: Sequence[Call] = ()
-        self.subscribers: OrderedDict[Receiver, None] = OrderedDict()
-        self.is_paused = False
+        self.topics_of: OrderedDict[Receiver, dict[Topic, None]] = OrderedDict()
         self._feeds = feeds
         self._address = address
 
     def pause(self) -> None:
         feeds = self._feeds
-        if not self.is_paused:
+        if self not in feeds.machine.shards.awaited:
             feeds.attempts += 1
-            self.is_paused, self.calls = True, [feeds.call_for(self._address)]
-            feeds.machine.shards.join(self, self.calls, (), feeds.machine.options.max_waiting_calls)
+            self.calls = [feeds.call_for(self._address)]
+            feeds.machine.shards.join(self, self.calls)
             feeds.machine.discovery.request(search_pause_s(feeds.attempts * BACKOFF_MAX_S))
 
     def resume(self) -> None:
@@ -257,11 +226,13 @@ class _Queue:
         feeds = self._feeds
         feeds.close_outdated()
         feeds.machine.shards.leave(self)
-        self.is_paused = False
-        while self.subscribers and not self.is_paused:
-            next(iter(self.subscribers)).retry(self._address)
-            if self.subscribers and (feed := feeds.open.get(self._address)) and feed.requests:
+        while self.topics_of and self not in feeds.machine.shards.awaited:
+            self.retry(next(iter(self.topics_of)))
+            if self.topics_of and (feed := feeds.open.get(self._address)) and feed.requests:
                 self.pause()
+
+    def retry(self, subscriber: Receiver) -> None:
+        subscriber.place(list(self.topics_of.get(subscriber, ())))
 
 
 class Feeds(Job):
@@ -280,32 +251,36 @@ class Feeds(Job):
     def feed_at(self, address: Address) -> Feed | None:
         """Return the node's feed, which opens if necessary. None means that the caller must wait()."""
         if address not in self.open:
-            if shard := self.machine.shards.obstacle(self.call_for(address)):
+            shards = self.machine.shards
+            if shard := shards.obstacle(self.call_for(address)):
                 self.causes[address] = shard.cause
-            if shard or not self._is_primary(address) or (address in self.queues and self.queues[address].is_paused):
+            if shard or not self._is_primary(address) or self.queues.get(address) in shards.awaited:
                 return None
-            feed = self.open[address] = Feed(self, address)
-            feed.link.call_at_close(partial(self._link_closed, feed))
+            self.open[address] = Feed(self, address)
+            self.open[address].link.call_at_close(self._link_closed)
         return self.open[address]
-
-    def close(self, feed: Feed) -> None:
-        if self.open.get(feed.address) is feed:
-            del self.open[feed.address]
-            feed.link.close()
 
     def close_outdated(self) -> None:
         """This precedes any use of a new topology. If subscribers left a feed one by one, there would be no `Break`."""
         for feed in [feed for address, feed in self.open.items() if not self._is_primary(address)]:
             feed.link.close()
 
-    def wait(self, subscriber: Receiver, address: Address) -> None:
+    def wait(self, subscriber: Receiver, address: Address, topics: Iterable[Topic]) -> None:
         queue = self.queues[address] = self.queues.get(address) or _Queue(self, address)
-        queue.subscribers[subscriber] = None
+        queue.topics_of.setdefault(subscriber, {}).update(dict.fromkeys(topics))
         queue.pause()
 
+    def awaited_by(self, subscriber: Receiver) -> list[Address]:
+        return [address for address, queue in self.queues.items() if subscriber in queue.topics_of]
+
+    def stop_waiting(self, subscriber: Receiver, topics: Collection[Topic]) -> None:
+        for queue in self.queues.values():
+            for topic in topics if subscriber in queue.topics_of else ():
+                _discard(queue.topics_of, subscriber, topic)
+
     def release(self, address: Address) -> None:
-        for subscriber in list(self.queues[address].subscribers) if address in self.queues else ():
-            subscriber.retry(address)
+        for subscriber in list(self.queues[address].topics_of) if address in self.queues else ():
+            self.queues[address].retry(subscriber)
 
     def call_for(self, address: Address) -> Call:
         """Return what stands for the node's subscribers in `shards`: a read that blocks on a link of its own."""
@@ -324,14 +299,11 @@ class Feeds(Job):
 
     def tick(self, now: float) -> float:
         for address, queue in list(self.queues.items()):
-            if not queue.subscribers:
+            if not queue.topics_of:
                 self.machine.shards.leave(self.queues.pop(address))
-            elif queue not in self.machine.shards.awaited:
-                # `max_waiting_calls` has left no room for it.
-                queue.resume()
         for address, feed in list(self.open.items()):
             if not feed.topics and address not in self.queues:
-                self.close(feed)
+                feed.link.close()
             elif feed.link.is_idle and now - feed.link.heard_at >= HEARTBEAT_S:
                 feed.link.submit(Exchange(PING, 1, None))
         if not self.queues and self.broken is None and not any(feed.requests for feed in self.open.values()):
@@ -345,12 +317,12 @@ class Feeds(Job):
             for subscriber in list(self.subscribers):
                 subscriber.follow_topology()
         elif failure is not None and self.machine.router.fetched is EMPTY:
-            self._note_failure(NOWHERE, str(failure), failure)
+            self.causes[NOWHERE] = str(failure)
+            self._pass_on_rejection(NOWHERE, failure)
 
     def recover(self, failure: Exception) -> None:
+        """This job is older than its subscribers, so they recover after it."""
         self.open, self.queues, self.broken = {}, {}, None
-        for subscriber in list(self.subscribers):
-            subscriber.restart(describe(failure))
         if not self.subscribers:
             self.finish()
 
@@ -358,86 +330,101 @@ class Feeds(Job):
         self.is_done, self.broken = True, None
         for queue in self.queues.values():
             self.machine.shards.leave(queue)
-        for feed in list(self.open.values()):
-            self.close(feed)
+        feeds, self.open = self.open, {}
+        for feed in feeds.values():
+            feed.link.close()
         super().finish()
 
     def _is_primary(self, address: Address) -> bool:
         return address in self.machine.router.live_primaries or address in self.machine.router.moves.values()
 
-    def _link_closed(self, feed: Feed, link: Link) -> None:
+    def _link_closed(self, link: Link) -> None:
         address, failure = link.address, link.failure
-        if self.open.get(address) is not feed:
+        if (feed := self.open.pop(address, None)) is None:
             return
-        del self.open[address]
         cause = f"{address} no longer serves the topic" if failure is None else f"{address}: {describe(failure)}"
-        self.causes[address] = cause
-        if failure is not None and not link.was_ready and not isinstance(failure, ConnectionRejected):
-            self.machine.shards.note_unreachable(self.call_for(address), address)
+        if failure is not None:
+            self.causes[address] = cause
+            if not link.was_ready and not isinstance(failure, ConnectionRejected):
+                self.machine.shards.note_unreachable(self.call_for(address), address)
         topics, feed.topics = feed.topics, {}
-        pairs = [(topic, subscriber) for topic, subscribers in topics.items() for subscriber in subscribers]
-        if self.broken is None and feed.bookmarks.text:
-            confirmed = [(topic, subscriber) for topic, subscriber in pairs if topics[topic][subscriber] is None]
-            self.broken = Break(feed, confirmed, cause) if confirmed else None
+        pairs = _pairs(topics)
+        confirmed = [(topic, subscriber) for topic, subscriber in pairs if topics[topic][subscriber] is None]
+        if self.broken is not None:
+            self.broken.await_next_link()
+        elif confirmed and feed.bookmarks.text:
+            self.broken = Break(feed, confirmed, cause)
         for topic, subscriber in pairs:
             subscriber.lost(feed, topic, cause)
-        self._note_failure(address, cause, failure)
+        self._pass_on_rejection(address, failure)
         # Channels and patterns need not wait for this node.
         for subscriber in dict.fromkeys(subscriber for _, subscriber in pairs):
-            subscriber.retry(address)
+            self.queues[address].retry(subscriber)
 
-    def _note_failure(self, address: Address, cause: str, failure: Exception | None) -> None:
-        self.causes[address] = cause
+    def _pass_on_rejection(self, address: Address, failure: Exception | None) -> None:
         if isinstance(failure, ConnectionRejected) and address in self.queues:
-            for subscriber in self.queues[address].subscribers:
+            for subscriber in self.queues[address].topics_of:
                 subscriber.fail(failure)
 
     # The end of a break.
 
     def check_break(self) -> None:
+        """Ask for the missed messages, once on each link that has got all topics of the broken one."""
         broken = self.broken
-        if broken is not None and not broken.topics_of:
+        if broken is not None and not broken.topics:
             self._end_break()
-        elif broken is not None and not broken.unplaced and self.open:
+        elif broken is not None and not broken.unconfirmed and not broken.has_asked:
+            broken.has_asked = True
             (feed,) = self.open.values()
-            broken.ask(feed, partial(self._catch_up, broken, feed))
+            catch_up = partial(self._catch_up, broken, feed)
+            if (obstacle := feed.bookmarks.obstacle(broken.feed.bookmarks)) is not None:
+                catch_up(obstacle)
+            elif broken.unanswered >= _UNANSWERED_MAX:
+                catch_up(ErrorReply("ERR the node does not send the missed messages (client-output-buffer-limit)"))
+            else:
+                request = pack_command(("RECEIPTS", "SINCE", MESSAGES, broken.feed.bookmarks.text))
+                broken.unanswered += 1
+                feed.link.submit(Exchange(request, 1, lambda it: catch_up(it.replies[0]) if it.replies else None))
 
     def _catch_up(self, broken: Break, feed: Feed, answer: Reply) -> None:
         """End the break, with the missed messages or with a gap. Topics that were added meanwhile get neither."""
         if broken is not self.broken:
             return
-        receivers = broken.receivers()
         if not isinstance(answer, ErrorReply):
             (feed.bookmarks.text, missed), feed.held = answer, []
-            _deliver(missed, receivers)
+            _deliver(missed, broken.topics)
         elif answer.code == "BUSY" or (answer.code in RETRY_CODES and self.machine.knows_replicas):
             # The sentinels may name another primary soon.
-            broken.postpone()
+            broken.unanswered -= 1
             feed.link.close(ConnectionError(f"it answered {str(answer)!r}"))
             return
         else:
-            _deliver(broken.held, receivers)
-            for subscriber in broken.topics_of:
+            # No bookmark has followed the broken link's last messages.
+            _deliver(broken.feed.held, broken.topics)
+            for subscriber in dict.fromkeys(subscriber for _, subscriber in _pairs(broken.topics)):
                 subscriber.add_gap(f"{broken.cause}, then {answer}")
-            _deliver(feed.early, receivers)
+            _deliver(broken.early, broken.topics)
         self._end_break()
 
     def _end_break(self) -> None:
         self.broken = None
-        for feed in self.open.values():
-            feed.early = []
         for subscriber in self.subscribers:
             subscriber.check_completion()
 
 
-def _deliver(messages: Iterable[list[bytes]], topics: Mapping[Topic, Mapping[Receiver, _Request | None]]) -> None:
+def _pairs(topics: _Topics) -> list[tuple[Topic, Receiver]]:
+    return [(topic, subscriber) for topic, subscribers in topics.items() for subscriber in subscribers]
+
+
+def _deliver(messages: Iterable[list[bytes]], topics: _Topics) -> None:
     for message in messages:
         for subscriber, request in topics.get(Topic(_MESSAGE_KINDS[message[0]], message[1]), {}).items():
             if request is None:
                 subscriber.deliver(message)
 
 
-def _discard(topics: dict[Topic, dict[Receiver, _Request | None]], topic: Topic, subscriber: Receiver) -> None:
-    topics.get(topic, {}).pop(subscriber, None)
-    if not topics.get(topic):
-        topics.pop(topic, None)
+def _discard(groups: dict[Any, dict[Any, Any]], key: object, member: object) -> None:
+    """A group goes with its last member."""
+    groups.get(key, {}).pop(member, None)
+    if not groups.get(key):
+        groups.pop(key, None)

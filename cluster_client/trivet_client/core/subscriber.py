@@ -19,7 +19,7 @@ from typing import Final
 from trivet_client.core.deadline import Deadline
 from trivet_client.core.feeds import PATTERN, SHARD_CHANNEL, Feed, Feeds, Topic
 from trivet_client.core.machine import Job, Machine, Signal
-from trivet_client.errors import ClientError, ClusterUnavailable
+from trivet_client.errors import ClientError, ClusterUnavailable, describe
 from trivet_client.events import Gap
 from trivet_client.slots import key_slot
 from trivet_client.topology import NOWHERE
@@ -55,10 +55,8 @@ class Subscriber(Job):
         self._inbox_bytes = 0
         self._timeout_s = timeout_s
         self._may_get_events = any(map(_may_match_events, first_topics))
-        self._topics: dict[Topic, None] = {}
-        # These two have no empty values. `_requested` includes the confirmed topics.
-        self._waiting: dict[Address, dict[Topic, None]] = {}
-        self._requested: dict[Feed, set[Topic]] = {}
+        # For each topic, the feeds at which it is requested or confirmed. The feeds know where it waits.
+        self._topics: dict[Topic, list[Feed]] = {}
         self._unconfirmed: set[tuple[Feed, Topic]] = set()
         self._home = NOWHERE
         self._has_begun = False
@@ -86,9 +84,9 @@ class Subscriber(Job):
             return
         if addition is not None:
             self._additions.append(addition)
-        added = {topic: None for topic in topics if topic not in self._topics}
+        added: dict[Topic, list[Feed]] = {topic: [] for topic in topics if topic not in self._topics}
         self._topics |= added
-        self._place(added)
+        self.place(added)
 
     def abandon(self, addition: Addition) -> None:
         """Its caller waits no longer. If that caller has got a refusal, further refusals of its topics are dropped."""
@@ -96,14 +94,14 @@ class Subscriber(Job):
             self._additions.remove(addition)
 
     def remove(self, topics: Collection[Topic]) -> None:
-        self._stop_waiting(topics)
+        self._feeds.stop_waiting(self, topics)
         for topic in topics:
-            self._topics.pop(topic, None)
             if self._feeds.broken is not None:
                 self._feeds.broken.forget(topic, self)
-            for feed in [feed for feed, requested in self._requested.items() if topic in requested]:
-                self._forget(feed, topic)
+            for feed in self._topics.pop(topic, ()):
+                self._unconfirmed.discard((feed, topic))
                 feed.leave(self, topic)
+        self._feeds.check_break()
         self.check_completion()
 
     def take(self) -> list[bytes] | Gap | None:
@@ -119,17 +117,27 @@ class Subscriber(Job):
             self._deadline = self._new_deadline()
 
     def tick(self, now: float) -> float:
-        deadline, due_at = self._deadline, math.inf
-        if deadline is not None:
-            # While the subscriber waits for no node, only the application's stalls can have delayed the confirmations.
-            due_at = deadline.at if self._waiting else deadline.after_stalls(self.machine.host.stalls, now)
-        if now >= due_at:
-            self._deadline = self._new_deadline()
-            due_at = self._deadline.at
-            causes = filter(None, map(self._feeds.causes.get, self._waiting))
-            cause = self.machine.cause_of_delay(next(causes, self._cause))
-            self.fail(ClusterUnavailable(f"no node accepts the subscription; last: {cause}"))
-        return due_at
+        if self._deadline is None:
+            return math.inf
+        awaited = self._feeds.awaited_by(self)
+        # While the subscriber waits for no node, only the application's stalls can have delayed the confirmations.
+        due_at = self._deadline.at if awaited else self._deadline.after_stalls(self.machine.host.stalls, now)
+        if now < due_at:
+            return due_at
+        self._deadline = self._new_deadline()
+        cause = self.machine.cause_of_delay(next(filter(None, map(self._feeds.causes.get, awaited)), self._cause))
+        self.fail(ClusterUnavailable(f"no node accepts the subscription; last: {cause}"))
+        return self._deadline.at
+
+    def recover(self, failure: Exception) -> None:
+        """Trust only the topics and the inbox."""
+        self._topics, self._unconfirmed = {topic: [] for topic in self._topics}, set()
+        self._inbox_bytes = sum(_size_bytes(entry) for entry in self.inbox if isinstance(entry, list))
+        self._has_gap, self._cause = self._has_begun, describe(failure)
+        self.machine.park(self, self.machine.host.now())
+        if self._topics:
+            self._feeds.wait(self, NOWHERE, self._topics)
+        self.check_completion()
 
     def finish(self) -> None:
         self.is_done = True
@@ -156,33 +164,21 @@ class Subscriber(Job):
     def lost(self, feed: Feed, topic: Topic, cause: str) -> None:
         self._has_gap |= (feed, topic) not in self._unconfirmed and self._feeds.broken is None
         self._cause = self._feeds.causes[feed.address] = cause
-        self._forget(feed, topic)
-        self._wait(feed.address, [topic])
+        self._unconfirmed.discard((feed, topic))
+        self._topics[topic].remove(feed)
+        self._feeds.wait(self, feed.address, [topic])
         self.check_completion()
-
-    def retry(self, address: Address) -> None:
-        self._place(list(self._waiting.get(address, ())))
 
     def follow_topology(self) -> None:
         places = self._places(self._topics)
-        for feed, requested in list(self._requested.items()):
-            for topic in sorted(requested.difference(places.get(feed.address, ()))):
+        for topic, feeds in self._topics.items():
+            for feed in [feed for feed in feeds if topic not in places.get(feed.address, ())]:
                 self.lost(feed, topic, f"{feed.address} no longer serves the topic")
                 feed.leave(self, topic)
-        self._place(self._topics)
+        self.place(self._topics)
         is_missing = self._has_begun and not self.is_complete and self._feeds.broken is None
         if is_missing and any(map(_is_local, self._topics)):
             self._has_gap, self._cause = True, "the primaries have changed"
-
-    def restart(self, cause: str) -> None:
-        """Trust only the topics and the inbox: an exception has interrupted the client."""
-        self._waiting, self._requested, self._unconfirmed = {}, {}, set()
-        self._inbox_bytes = sum(_size_bytes(entry) for entry in self.inbox if isinstance(entry, list))
-        self._has_gap, self._cause = self._has_begun, cause
-        self.machine.park(self, self.machine.host.now())
-        if self._topics:
-            self._wait(NOWHERE, self._topics)
-        self.check_completion()
 
     def deliver(self, message: list[bytes]) -> None:
         if self._inbox_bytes > INBOX_BYTES:
@@ -206,12 +202,9 @@ class Subscriber(Job):
         self._additions.clear()
 
     def check_completion(self) -> None:
-        is_placed = not self._waiting and not self._unconfirmed
-        if self._feeds.broken is not None:
-            self._feeds.broken.note_placed(self, is_placed)
-            self._feeds.check_break()
         if self.is_done:
             return
+        is_placed = not self._unconfirmed and not self._feeds.awaited_by(self)
         self.is_complete = is_placed and (self._feeds.broken is None or not self._topics)
         if not self.is_complete:
             if self._deadline is None:
@@ -230,27 +223,26 @@ class Subscriber(Job):
 
     # The places of the topics.
 
-    def _place(self, topics: Collection[Topic]) -> None:
-        self._stop_waiting(topics)
+    def place(self, topics: Collection[Topic]) -> None:
+        self._feeds.stop_waiting(self, topics)
         for address, wanted in self._places(topics).items():
             feed = self._feeds.feed_at(address)
             if feed is None:
-                self._wait(address, wanted)
+                self._feeds.wait(self, address, wanted)
                 if self.machine.clustered and (movable := list(filter(_belongs_at_home, wanted))):
                     # Another node may return before this one.
-                    self._wait(NOWHERE, movable)
+                    self._feeds.wait(self, NOWHERE, movable)
                 continue
             for topic in wanted:
-                if topic not in self._requested.setdefault(feed, set()):
-                    self._requested[feed].add(topic)
+                if feed not in self._topics[topic]:
+                    self._topics[topic].append(feed)
                     self._unconfirmed.add((feed, topic))
                     feed.join(self, topic)
         self.check_completion()
 
-    def _places(self, topics: Iterable[Topic]) -> dict[Address, list[Topic]]:
+    def _places(self, topics: Iterable[Topic]) -> dict[Address, dict[Topic, None]]:
         """Return the topics that belong on each node, which may have failed. NOWHERE has those without a node."""
-        router = self.machine.router
-        places: dict[Address, list[Topic]] = {}
+        places: dict[Address, dict[Topic, None]] = {}
         home = None
         for topic in topics:
             if _belongs_at_home(topic):
@@ -259,9 +251,9 @@ class Subscriber(Job):
             elif topic.kind == SHARD_CHANNEL:
                 addresses = [self._primary_of(topic)]
             else:
-                addresses = list(router.fetched.primaries)
+                addresses = list(self.machine.router.fetched.primaries)
             for address in addresses or [NOWHERE]:
-                places.setdefault(address, []).append(topic)
+                places.setdefault(address, {})[topic] = None
         return places
 
     def _primary_of(self, topic: Topic) -> Address:
@@ -270,29 +262,12 @@ class Subscriber(Job):
     def _choose_home(self, first: Topic) -> Address:
         machine = self.machine
         alive = machine.router.live_primaries
-        if self._feeds.open.get(self._home) in self._requested and self._home in alive:
+        if self._home in alive and any(feed.address == self._home for each in self._topics.values() for feed in each):
             return self._home
         alive = list(filter(machine.shards.is_working, alive)) or alive
         # This client's PUBLISH goes to the primary of the channel's slot.
         nearest, now = self._primary_of(first), machine.host.now()
         return min(alive, key=lambda each: (machine.nodes.is_suspect(each, now), each != nearest), default=nearest)
-
-    def _wait(self, address: Address, topics: Iterable[Topic]) -> None:
-        self._waiting.setdefault(address, {}).update(dict.fromkeys(topics))
-        self._feeds.wait(self, address)
-
-    def _stop_waiting(self, topics: Collection[Topic]) -> None:
-        for address, waiting in list(self._waiting.items()):
-            for topic in topics:
-                waiting.pop(topic, None)
-            if not waiting:
-                del self._waiting[address], self._feeds.queues[address].subscribers[self]
-
-    def _forget(self, feed: Feed, topic: Topic) -> None:
-        self._unconfirmed.discard((feed, topic))
-        self._requested[feed].discard(topic)
-        if not self._requested[feed]:
-            del self._requested[feed]
 
     def _new_deadline(self) -> Deadline:
         return Deadline(self.machine.host.now(), self._timeout_s or self.machine.options.response_timeout_s)
