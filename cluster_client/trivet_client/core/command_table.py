@@ -1,23 +1,23 @@
 """Finds the keys and flags of commands: of the known ones, and of those in the server's reply to COMMAND.
 
 Redis 7 sends key specifications: the begin (an index, or the argument after a keyword), and the keys there (a range, or
-a count with so many keys). Older servers send first key, last key and step. If the server does not describe a command,
-its first argument counts as its only key. (Redis documentation, "Command key specifications"; COMMAND reply, fields 3
-to 5, 8 and 9.)
+a count with this many keys). Older servers send first key, last key and step. If the server does not describe a
+command, its first argument counts as its only key. (Redis documentation, "Command key specifications"; COMMAND reply,
+fields 3 to 5, 8 and 9.)
 """
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from attrs import Factory, field, frozen
+from attrs import Factory, evolve, field, frozen
 
 from trivet_wire.command_facts import GROUPS
 from trivet_wire.option_keys import KEY_FINDERS
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import Reply
 
-# For commands that the server does not describe: the index of the argument with the number of keys.
-_COUNTED_KEYS: Final = {b"eval": 2, b"evalsha": 2, b"eval_ro": 2, b"evalsha_ro": 2, b"fcall": 2, b"fcall_ro": 2}
+# Servers before Redis 7 only say that these have `movablekeys`.
+_SCRIPTS: Final = frozenset({b"eval", b"evalsha", b"eval_ro", b"evalsha_ro", b"fcall", b"fcall_ro"})
 
 
 @frozen
@@ -37,9 +37,7 @@ class KeySpec:
 
     def positions(self, arguments: Sequence[bytes]) -> Iterable[int]:
         """Return the indices of the keys in `arguments`, the command's name included."""
-        begin = self._begin(arguments)
-        if begin is None:
-            return ()
+        begin = self.begin if self.keyword is None else self._after_keyword(arguments)
         if self.count_index is not None:
             index, first = begin + self.count_index, begin + self.first
             count = int(arguments[index]) if index < len(arguments) and arguments[index].isdigit() else 0
@@ -51,12 +49,10 @@ class KeySpec:
                 last = begin + (len(arguments) - begin) // self.limit - 1
         return range(begin, min(last, len(arguments) - 1) + 1, self.step)
 
-    def _begin(self, arguments: Sequence[bytes]) -> int | None:
-        if self.keyword is None:
-            return self.begin if self.begin < len(arguments) else None
+    def _after_keyword(self, arguments: Sequence[bytes]) -> int:
         forward, backward = range(self.begin, len(arguments) - 1), range(len(arguments) + self.begin, 0, -1)
         order = forward if self.begin >= 0 else backward
-        return next((index + 1 for index in order if arguments[index].upper() == self.keyword), None)
+        return next((index + 1 for index in order if arguments[index].upper() == self.keyword), len(arguments))
 
 
 _FIRST_ARGUMENT: Final = (KeySpec(keyword=None, begin=1),)
@@ -69,14 +65,11 @@ class CommandInfo:
     key_specs: tuple[KeySpec, ...]
     flags: frozenset[str] = frozenset()
     subcommands: dict[bytes, "CommandInfo"] = field(factory=dict)
-    # Each call needs these two, so they are computed once. A replica can run a command that only reads.
+    # Calls need these, so they are computed once. A replica can run a command that only reads.
     reads_only: bool = field(init=False, default=Factory(lambda it: "readonly" in it.flags, True))
     has_only_first_key: bool = field(init=False, default=Factory(lambda it: it.key_specs == _FIRST_ARGUMENT, True))
-
-    @property
-    def blocks(self) -> bool:
-        """Whether the command can wait for another client, as BLPOP does."""
-        return "blocking" in self.flags
+    # Whether the command can wait for another client, as BLPOP does.
+    blocks: bool = field(init=False, default=Factory(lambda it: "blocking" in it.flags, True))
 
     def key_positions(self, arguments: Sequence[bytes]) -> list[int]:
         """Return the indices of the keys in `arguments`, the command's name included."""
@@ -132,10 +125,7 @@ class CommandTable:
 
 
 def _undescribed(name: bytes) -> CommandInfo:
-    index = _COUNTED_KEYS.get(name)
-    if index is None:
-        return CommandInfo(_FIRST_ARGUMENT)
-    return CommandInfo((KeySpec(keyword=None, begin=index, count_index=0, first=1),))
+    return CommandInfo(KNOWN_COMMANDS[name].key_specs if name in _SCRIPTS else _FIRST_ARGUMENT)
 
 
 def _parse_commands(reply: Reply) -> dict[bytes, CommandInfo]:
@@ -143,7 +133,7 @@ def _parse_commands(reply: Reply) -> dict[bytes, CommandInfo]:
 
 
 def _parse_command(entry: list[Any]) -> CommandInfo:
-    flags = frozenset(_text(flag).decode() for flag in entry[2])
+    flags = frozenset(flag.decode() for flag in entry[2])
     subcommands = _parse_commands(entry[9]) if len(entry) > 9 else {}
     return CommandInfo(_key_specs(entry, flags), flags, subcommands)
 
@@ -162,22 +152,11 @@ def _key_specs(entry: list[Any], flags: frozenset[str]) -> tuple[KeySpec, ...]:
 
 def _parse_key_spec(fields: dict[bytes, Any]) -> KeySpec | None:
     """Return the key specification, or None if the server marks the keys as unknown."""
-    begin, find = as_dict(fields[b"begin_search"]), as_dict(fields[b"find_keys"])
-    begin_spec, find_spec = as_dict(begin[b"spec"]), as_dict(find[b"spec"])
-    if _text(begin[b"type"]) == b"index":
-        keyword, start = None, begin_spec[b"index"]
-    elif _text(begin[b"type"]) == b"keyword":
-        keyword, start = bytes(begin_spec[b"keyword"]).upper(), begin_spec[b"startfrom"]
-    else:
+    begin, find = (as_dict(as_dict(fields[step])[b"spec"]) for step in (b"begin_search", b"find_keys"))
+    keyword, start = begin.get(b"keyword"), begin.get(b"index", begin.get(b"startfrom"))
+    if start is None or b"keystep" not in find:
         return None
-    if _text(find[b"type"]) == b"range":
-        last, step, limit = find_spec[b"lastkey"], find_spec[b"keystep"], find_spec[b"limit"]
-        return KeySpec(keyword, start, last, step, limit)
-    if _text(find[b"type"]) == b"keynum":
-        count, first, step = find_spec[b"keynumidx"], find_spec[b"firstkey"], find_spec[b"keystep"]
-        return KeySpec(keyword, start, step=step, count_index=count, first=first)
-    return None
-
-
-def _text(value: bytes | str) -> bytes:
-    return value.encode() if isinstance(value, str) else value
+    spec = KeySpec(keyword and keyword.upper(), start, step=find[b"keystep"])
+    if b"keynumidx" in find:
+        return evolve(spec, count_index=find[b"keynumidx"], first=find[b"firstkey"])
+    return evolve(spec, last=find[b"lastkey"], limit=find[b"limit"])
