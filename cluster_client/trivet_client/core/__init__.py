@@ -14,8 +14,7 @@ near_cache       replies that the server promises to invalidate
 subscriber       keeps a subscription on the right nodes; `feeds` has the links that all subscriptions share
 raw_link         a connection that a caller drives itself
 scan             which nodes a scan must still visit while slots move
-discovery        when to fetch the topology; `sources` says how
-membership       tells the client's own cluster from another one
+discovery        when to fetch the topology; `sources` says how, and tells the client's own cluster from another one
 router           chooses the node for a command
 calls            a command with its keys and attempts; `command_table` finds the keys
 nodes            the connections to each server

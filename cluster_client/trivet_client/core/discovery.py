@@ -5,7 +5,7 @@ searches twenty times a second at first, and four times a second after five seco
 
 A search asks the servers in random order, the user's sentinels before others, and suspect ones last. It asks the next
 one as soon as one has failed, or is STAGGER_S late, but still accepts late answers. So a dead server costs a moment.
-The first answer ends the search, unless it may come from another cluster (see `membership`).
+The first answer ends the search, unless it may come from another cluster (see `sources`).
 """
 
 import math
@@ -18,9 +18,8 @@ from attrs import Factory, define
 
 from trivet_client.arguments import pack_command
 from trivet_client.core.link import Exchange, Host, Link
-from trivet_client.core.membership import SILENCE_S
 from trivet_client.core.nodes import SUSPECT_AFTER_S, Nodes
-from trivet_client.core.sources import Answer, NoAnswer, Question, Source
+from trivet_client.core.sources import SILENCE_S, Answer, NoAnswer, Question, Source
 from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionRejected, describe
 from trivet_client.options import Options
 from trivet_client.topology import EMPTY, Topology
@@ -32,15 +31,12 @@ STAGGER_S: Final = 0.1
 # Sentinels that were set up anew count their epochs from 0. So an older epoch is accepted if all sentinels have one, or
 # if those that answer have had no other for this long.
 OLDER_EPOCHS_S: Final = 5.0
+_OLDER_EPOCH: Final = NoAnswer("it does not know the latest failover")
 
 
 def search_pause_s(outage_s: float) -> float:
     """Return the pause between searches. It makes a long outage at most a twentieth longer."""
     return min(max(REFRESH_PAUSE_S, outage_s / 20), _LONGEST_PAUSE_S)
-
-
-class _OlderEpoch(NoAnswer):
-    pass
 
 
 @define(eq=False, repr=False)
@@ -96,16 +92,12 @@ class Discovery:
         return self._next_step_at()
 
     def stop(self) -> None:
+        """Give up the running search."""
         for exchange, link in self._asked.items():
             link.withdraw(exchange)
         self._asked.clear()
         self._unasked.clear()
-
-    def restart(self) -> None:
-        """Give up the running search, and ask for another."""
-        self.stop()
         self.searches_ended = self.searches_started
-        self.request(0)
 
     def _next_step_at(self) -> float:
         if self.searches_started > self.searches_ended:
@@ -168,7 +160,7 @@ class Discovery:
 
     def _use_answer(self, address: Address, answer: Answer) -> None:
         if answer.epoch < self._epoch:
-            self._pass_over(address, _OlderEpoch("it does not know the latest failover"))
+            self._pass_over(address, _OLDER_EPOCH)
         elif self._source.membership.is_confirmed_by(answer.membership, address):
             self._accept(answer)
         else:
@@ -197,17 +189,17 @@ class Discovery:
         self._doubtful_since = math.inf if patience_s == math.inf else min(self._doubtful_since, now)
         if best is None or now - self._doubtful_since < patience_s:
             self._fail()
-            return
-        self._accept(best)
+        else:
+            self._accept(best)
 
     def _fail(self) -> None:
         now = self._host.now()
-        are_older = [isinstance(error, _OlderEpoch) for error in self._failures.values()]
+        are_older = [error is _OLDER_EPOCH for error in self._failures.values()]
         self._older_since = min(self._older_since, now) if any(are_older) else math.inf
         if all(are_older) or now - self._older_since >= OLDER_EPOCHS_S:
             self._epoch = 0
         # A sentinel that the user has not named may have another password, and the named ones may be back soon.
-        unnamed = self._source.fallbacks - self._source.candidates(self.topology)
+        unnamed = self._source.fallbacks - self._source.named
         failures = (error for address, error in self._failures.items() if address not in unnamed)
         rejections = (error for error in failures if isinstance(error, ConnectionRejected))
         causes = "; ".join(f"{address}: {describe(error)}" for address, error in self._failures.items())
@@ -216,7 +208,6 @@ class Discovery:
     def _end(self, failure: ClientError | None, is_new_cluster: bool = False) -> None:
         self.stop()
         self.failure = failure
-        self.searches_ended = self.searches_started
         self._ended_at = self._host.now()
         self._host.tick_by(self._next_step_at())
         self._on_end(is_new_cluster)

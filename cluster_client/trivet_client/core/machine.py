@@ -149,7 +149,8 @@ class Machine:
             self.unpark(job)
         self.router.use_topology(self.discovery.topology)
         self.nodes.use_topology(self.discovery.topology, self.host.now())
-        self.discovery.restart()
+        self.discovery.stop()
+        self.discovery.request(0)
         for job in list(self.jobs):
             if job.is_done:
                 job.finish()
@@ -285,16 +286,13 @@ class Until(Job):
             machine.host.tick_by(now + TICK_S)
 
     def tick(self, now: float) -> float:
-        if now >= self._deadline:
+        # An interruption may have swallowed the signal.
+        if now >= self._deadline or self.condition():
             self.finish()
         return self._deadline
 
     def is_endless(self) -> bool:
         return self._timeout_s == math.inf
-
-    def recover(self, failure: Exception) -> None:
-        if self.condition():
-            self.finish()
 
     def finish(self) -> None:
         self.machine.unpark(self)

@@ -21,7 +21,7 @@ from trivet_wire.reply_reader import ErrorReply
 BACKOFF_FIRST_S: Final = 0.008
 # A failover takes a second or two. Ten or twenty retries a second detect its end soon, with little load.
 BACKOFF_MAX_S: Final = 0.1
-# After so many redirections of a call, wait: two nodes may redirect to each other.
+# After this many redirections of a call, wait: two nodes may redirect to each other.
 REDIRECTIONS_AT_ONCE: Final = 5
 # A cursor is valid only on the node that has sent it, so all steps of a scan go to the primary.
 _CURSOR_COMMANDS: Final = frozenset({"SCAN", "HSCAN", "SSCAN", "ZSCAN"})

@@ -62,7 +62,7 @@ class ScanPlan:
         # Slots that need a pass of their owner, and slots that only need a pass of the target of their migration.
         self._unscanned = set(range(SLOT_COUNT))
         self._forwarded: dict[int, Address] = {}
-        # The slots that the present pass can still complete.
+        # The slots that the current pass can still complete.
         self.covered: set[int] = set()
         self._arriving: set[int] = set()
         self._has_started = False

@@ -445,7 +445,8 @@ def _harmless_twin(call: Call) -> Exchange:
 class _Outage:
     """`slot` leads to the shard's primary also after a failover."""
 
-    primary: Address
+    # None if the client has not known it.
+    primary: Address | None
     slot: int
     began_at: float
     # The last time at which the shard was not well, and the last at which the client has met its fault.
@@ -470,15 +471,15 @@ class Outages:
         self._past: deque[_Outage] = deque(maxlen=_REMEMBERED_OUTAGES)
 
     def note_fault(self, slot: int, cause: str, now: float) -> None:
-        outage = self._current_at(self._primary_at(slot))
-        if outage is None:
-            self._current.append(outage := _Outage(self._primary_at(slot), slot, now, now, now))
+        primary = self._primary_at(slot)
+        if (outage := self._current_at(primary)) is None:
+            self._current.append(outage := _Outage(None if primary == NOWHERE else primary, slot, now, now, now))
         # Between two calls of a blocking client, the shard may long have been well. So one pause is never enough.
         outage.watched_s += min(now - outage.faulted_at, _LASTING_S / 2)
         outage.seen_at = outage.faulted_at = now
         if outage.watched_s >= _LASTING_S and not outage.is_reported:
             outage.is_reported = True
-            self._host.report(ShardFailed(_known(outage.primary), cause))
+            self._host.report(ShardFailed(outage.primary, cause))
 
     def note_late_reply(self, primary: Address) -> None:
         """The shard was only slow. The silences of a distant server must not add up to an outage."""
@@ -509,12 +510,8 @@ class Outages:
                 self._current.remove(outage)
                 self._past.append(outage)
                 if outage.is_reported:
-                    self._host.report(ShardRecovered(primary, _known(outage.primary), outage.seen_at - outage.began_at))
+                    self._host.report(ShardRecovered(primary, outage.primary, outage.seen_at - outage.began_at))
         return due_at
 
     def _current_at(self, primary: Address) -> _Outage | None:
         return next((each for each in self._current if self._primary_at(each.slot) == primary), None)
-
-
-def _known(primary: Address) -> Address | None:
-    return None if primary == NOWHERE else primary

@@ -1,12 +1,28 @@
-"""Where a topology comes from: the nodes of a cluster, sentinels, or the user."""
+"""Where a topology comes from: the nodes of a cluster, sentinels, or the user. And whether it is our own cluster's.
 
-from collections.abc import Generator
-from typing import Final, Protocol
+A cluster has no name, and an address proves nothing: the node in the user's URL can leave, and join another cluster.
+So the client remembers the IDs of the members. One known ID proves little either, because a removed node keeps its ID.
+
+The client takes an answer at once if it has most of the known IDs. Otherwise it asks all other servers too, and then:
+
+    the best answer                                          the client takes it
+    lacks a known node that is busy or refuses the login     never
+    lacks a known node that hangs                            after SILENCE_S
+    has a known ID or address, and the other nodes are gone  at once: nodes were replaced, or the whole cluster
+    has neither, and no known node answers                   after SILENCE_S: the URL may name a successor
+
+Before its first answer the client knows no IDs. Then it prefers the cluster that has most of the user's addresses.
+"""
+
+import math
+from collections.abc import Generator, Mapping
+from typing import Final
 
 from attrs import field, frozen
 
-from trivet_client.core.membership import Membership
-from trivet_client.errors import AuthenticationError
+from trivet_client.core.handshake import PASSING_ERRORS
+from trivet_client.core.login import NoCredentials
+from trivet_client.errors import AuthenticationError, ConnectionRejected
 from trivet_client.options import Options
 from trivet_client.topology import (
     NOWHERE,
@@ -24,12 +40,53 @@ from trivet_wire.cluster_shards import parse_shards, readable_entries
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import ErrorReply, Reply
 
+# This is half of the default `retry_timeout_s`, so that a call survives the change to a successor.
+SILENCE_S: Final = 5.0
 _DOWN_FLAGS: Final = frozenset({b"s_down", b"o_down", b"disconnected"})
 _PING_PERIOD_MS: Final = 1000
 
 
 class NoAnswer(Exception):
     """The server replied, but without the information."""
+
+
+@frozen
+class Membership:
+    """The nodes of one cluster's shards. `addresses` are those of the nodes that have not failed."""
+
+    addresses: frozenset[Address] = frozenset()
+    ids: frozenset[str] = frozenset()
+    primary_ids: frozenset[str] = frozenset()
+
+    def is_confirmed_by(self, other: "Membership", asked: Address) -> bool:
+        """Return whether the server at `asked`, which has named `other`, is so clearly ours that the search can end."""
+        if self.ids:
+            return 2 * len(self.ids & other.ids) > len(self.ids)
+        # If the user has other names for the nodes than the cluster has, the addresses cannot be compared.
+        return asked not in other.addresses or 2 * len(self.addresses & other.addresses) > len(self.addresses)
+
+    def likeness(self, other: "Membership") -> tuple[int, int, int]:
+        """Of several answers, the best one has the greatest result."""
+        return len(self.ids & other.ids), len(self.primary_ids & other.ids), len(self.addresses & other.addresses)
+
+    def is_foreign(self, other: "Membership") -> bool:
+        return bool(self.ids) and self.ids.isdisjoint(other.ids)
+
+    def patience_s(self, best: "Membership", failures: Mapping[Address, Exception]) -> float:
+        """Return for how long searches must end like this one, before the client takes their best answer."""
+        if not self.ids:
+            return 0.0
+        is_foreign = self.is_foreign(best)
+        lacking = self.addresses if is_foreign else self.addresses - best.addresses
+        ours = [error for address, error in failures.items() if address in lacking]
+        if any(map(_shows_life, ours)):
+            return math.inf
+        may_be_cut_off = any(isinstance(error, TimeoutError) for error in ours)
+        return SILENCE_S if may_be_cut_off or (is_foreign and self.addresses.isdisjoint(best.addresses)) else 0.0
+
+
+def _shows_life(failure: Exception) -> bool:
+    return isinstance(failure, ConnectionRejected | NoCredentials) or str(failure).startswith(PASSING_ERRORS)
 
 
 @frozen
@@ -48,38 +105,35 @@ class Answer:
 Question = Generator[list[tuple[str, ...]], list[Reply], Answer]
 
 
-class Source(Protocol):
-    clustered: bool
+class Source:
+    clustered = False
     # Whether its topologies name the replicas.
-    knows_replicas: bool
+    knows_replicas = True
     refresh_every_s: float
     # The options for the servers that answer, if these are not the nodes.
     options: Options | None = None
     # That of the latest topology. It is kept here, so that it still holds after a fork or in another event loop.
-    membership: Membership
+    membership = Membership()
     # Servers that the user has not named. They are asked last, because the client may be unable to reach them.
     fallbacks: frozenset[Address] = frozenset()
 
-    def candidates(self, known: Topology) -> set[Address]:
+    def __init__(self, *named: Address) -> None:
+        self.named = frozenset(named)
+
+    def candidates(self, known: Topology) -> frozenset[Address]:
         """Return the servers that can answer."""
+        return self.named
 
     def question(self, address: Address, options: Options) -> Question:
         """Ask one of them. `options` are those of the client."""
+        raise NotImplementedError
 
 
 class FixedSource(Source):
     """A single server, which is always the primary."""
 
-    clustered = False
     knows_replicas = False
     refresh_every_s = 3600.0
-
-    def __init__(self, address: Address) -> None:
-        self.membership = Membership()
-        self._address = address
-
-    def candidates(self, known: Topology) -> set[Address]:
-        return {self._address}
 
     def question(self, address: Address, options: Options) -> Question:
         yield from ()
@@ -90,15 +144,14 @@ class ClusterSource(Source):
     """A cluster. Any of its known nodes or of the user's startup nodes can answer."""
 
     clustered = True
-    knows_replicas = True
     refresh_every_s = 15.0
 
     def __init__(self, startup_nodes: tuple[Address, ...]) -> None:
-        self.membership = Membership(frozenset(startup_nodes))
-        self._startup_nodes = startup_nodes
+        super().__init__(*startup_nodes)
+        self.membership = Membership(self.named)
 
-    def candidates(self, known: Topology) -> set[Address]:
-        return {*self._startup_nodes, *self.membership.addresses, *known.addresses} - {NOWHERE}
+    def candidates(self, known: Topology) -> frozenset[Address]:
+        return (self.named | self.membership.addresses | known.addresses) - {NOWHERE}
 
     def question(self, address: Address, options: Options) -> Question:
         """Ask by CLUSTER SHARDS, which names failed nodes, and by CLUSTER SLOTS if that is refused or incomplete."""
@@ -130,32 +183,24 @@ def _answer(topology: Topology, members: list[Member], options: Options) -> Answ
 class SentinelSource(Source):
     """A group that sentinels watch. A former primary does not redirect, so the client asks often."""
 
-    clustered = False
-    knows_replicas = True
     refresh_every_s = 1.0
 
     def __init__(self, sentinels: tuple[Address, ...], name: str, options: Options) -> None:
+        super().__init__(*sentinels)
         self.options = options
-        self._sentinels = sentinels
         self._name = name
-        self.membership = Membership()
-
-    def candidates(self, known: Topology) -> set[Address]:
-        return set(self._sentinels)
 
     def question(self, address: Address, options: Options) -> Question:
         """One of the first two requests is enough, if the user lacks the permission for the others."""
         subcommands = "MASTER", "GET-MASTER-ADDR-BY-NAME", "REPLICAS", "SENTINELS"
         state, primary, replicas, peers = yield [("SENTINEL", subcommand, self._name) for subcommand in subcommands]
-        if primary is None:
-            raise NoAnswer(f"it does not know {self._name!r}")
         if isinstance(state, ErrorReply) and isinstance(primary, ErrorReply):
             (groups,) = yield [("SENTINEL", "MASTERS")]
             if isinstance(groups, ErrorReply):
                 raise _refusal(primary)
             state = next((group for group in map(as_dict, groups) if group[b"name"] == self._name.encode()), None)
-            if state is None:
-                raise NoAnswer(f"it does not know {self._name!r}")
+        if primary is None or state is None:
+            raise NoAnswer(f"it does not know {self._name!r}")
         fields = {} if isinstance(state, ErrorReply) else as_dict(state)
         host, port = (fields[b"ip"], fields[b"port"]) if isinstance(primary, ErrorReply) else primary
         leader = Address(host.decode(), int(port))
@@ -164,9 +209,9 @@ class SentinelSource(Source):
         live = sorted(each for each, row in followers.items() if _DOWN_FLAGS.isdisjoint(row[b"flags"].split(b",")))
         # A node without a run ID has not answered since the last failover: it is the former primary.
         cut_off = sorted(each for each, row in followers.items() if each not in live and row.get(b"runid"))
-        is_refused = isinstance(peers, ErrorReply)
-        cut_off = [each for each in cut_off if not is_refused and not _majority_outlasts(followers[each], peers)]
-        others = () if is_refused else readable_entries(lambda entry: options.remap(_instance(entry)[0]), peers)
+        peers = [] if isinstance(peers, ErrorReply) else peers
+        cut_off = [each for each in cut_off if not _majority_outlasts(followers[each], peers)]
+        others = readable_entries(lambda entry: options.remap(_instance(entry)[0]), peers)
         topology = single_shard(options.remap(leader), map(options.remap, live), map(options.remap, cut_off))
         return Answer(topology, int(fields.get(b"config-epoch", 0)), fallbacks=frozenset([address, *others]))
 

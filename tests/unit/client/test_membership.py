@@ -7,8 +7,7 @@ from trivet_client import Address, ClusterUnavailable, Options, TopologyChanged
 from trivet_client.core.batch import Batch
 from trivet_client.core.calls import CallMaker
 from trivet_client.core.machine import Refresh
-from trivet_client.core.membership import SILENCE_S
-from trivet_client.core.sources import ClusterSource
+from trivet_client.core.sources import SILENCE_S, ClusterSource
 from trivet_wire.reply_reader import ErrorReply
 
 DOWN, HUNG, LOADING = "down", "hung", "loading"
