@@ -11,6 +11,7 @@ A link keeps its latest bookmark in `link.Bookmarks`. This module asks for bookm
 `watch` continues a watch, `feeds` the subscriptions, and `flight` a blocked XREAD.
 """
 
+import math
 from functools import partial
 from typing import Final
 
@@ -36,20 +37,17 @@ def can_continue_watch(watch: Call, options: Options) -> bool:
 
 def ask_for_watch(machine: Machine, link: Link, watch: Call, options: Options) -> None:
     """As ask_for_commands(), for a link that begins a watch. It asks again if the answer is old."""
-    former = link.bookmarks
-    if can_continue_watch(watch, options):
-        if former is not None and former.process and machine.host.now() - former.asked_at >= _ANSWER_VALID_S:
-            link.use_bookmarks(_ask(machine, link, _FOR_COMMANDS))
-        if (bookmarks := ask_for_commands(machine, link, options)) is not None:
-            bookmarks.text = b""
+    if can_continue_watch(watch, options) and (bookmarks := ask_for_commands(machine, link, options, _ANSWER_VALID_S)):
+        bookmarks.text = b""
 
 
-def ask_for_commands(machine: Machine, link: Link, options: Options) -> Bookmarks | None:
+def ask_for_commands(machine: Machine, link: Link, options: Options, valid_s: float = math.inf) -> Bookmarks | None:
     """Ask before the caller's next request, unless the link has asked. Return None if the call is not to continue."""
     if options.retry_lost == "never" or not options.retry_timeout_s:
         return None
     former = link.bookmarks
-    if former is None or (former.refusal is not None and former.refusal.code in RETRY_CODES):
+    is_old = former is not None and former.process and machine.host.now() - former.asked_at >= valid_s
+    if former is None or is_old or (former.refusal is not None and former.refusal.code in RETRY_CODES):
         link.use_bookmarks(_ask(machine, link, _FOR_COMMANDS))
     return link.bookmarks
 

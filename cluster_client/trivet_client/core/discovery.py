@@ -65,13 +65,9 @@ class Discovery:
     _asked: dict[Exchange, Link] = Factory(dict)
     _failures: dict[Address, Exception] = Factory(dict)
     # The answers of this search that may come from another cluster, and since when searches have had no others.
-    _doubtful: dict[Address, Answer] = Factory(dict)
+    # After a search, there are such answers only if it has found no better one.
+    doubtful: dict[Address, Answer] = Factory(dict)
     _doubtful_since: float = math.inf
-
-    @property
-    def has_doubts(self) -> bool:
-        """Whether the latest search has found only another cluster."""
-        return self.failure is not None and bool(self._doubtful)
 
     def request(self, pause_s: float = REFRESH_PAUSE_S) -> None:
         """Ask for a search that starts after now, and `pause_s` after the last one."""
@@ -103,7 +99,7 @@ class Discovery:
         if self.searches_started > self.searches_ended:
             if self._unasked:
                 return self._expected_at + STAGGER_S
-            if self._doubtful and not self._source.membership.ids:
+            if self.doubtful and not self._source.membership.ids:
                 # Dead addresses in a URL must not delay the start.
                 return self._expected_at + SUSPECT_AFTER_S
             # The last server has time to connect, and as much to answer.
@@ -118,7 +114,7 @@ class Discovery:
     def _start(self, now: float) -> None:
         self._pause_s = math.inf
         self.searches_started += 1
-        self._failures, self._doubtful = {}, {}
+        self._failures, self.doubtful = {}, {}
         if now - self._ended_at > SILENCE_S:
             # The known nodes may have been well while nobody has asked them.
             self._doubtful_since = math.inf
@@ -164,13 +160,13 @@ class Discovery:
         elif self._source.membership.is_confirmed_by(answer.membership, address):
             self._accept(answer)
         else:
-            self._doubtful[address] = answer
+            self.doubtful[address] = answer
             self._pass_over(address, NoAnswer("it belongs to another cluster"))
 
     def _accept(self, answer: Answer) -> None:
         is_new_cluster = self._source.membership.is_foreign(answer.membership)
         self.topology, self._epoch, self._source.membership = answer.topology, answer.epoch, answer.membership
-        self._source.fallbacks = answer.fallbacks
+        self._source.fallbacks, self.doubtful = answer.fallbacks, {}
         self._older_since = self._doubtful_since = math.inf
         self._end(None, is_new_cluster)
 
@@ -184,7 +180,7 @@ class Discovery:
     def _conclude(self) -> None:
         """End a search in which no answer was good enough to be taken at once."""
         known, now = self._source.membership, self._host.now()
-        best = max(self._doubtful.values(), key=lambda answer: known.likeness(answer.membership), default=None)
+        best = max(self.doubtful.values(), key=lambda answer: known.likeness(answer.membership), default=None)
         patience_s = math.inf if best is None else known.patience_s(best.membership, self._failures)
         self._doubtful_since = math.inf if patience_s == math.inf else min(self._doubtful_since, now)
         if best is None or now - self._doubtful_since < patience_s:

@@ -100,7 +100,7 @@ class Machine:
         self.nodes = Nodes(host, options, self.cache, self._request_topology, self._wants_late_replies)
         self._all_nodes = [self.nodes] if source.options is None else [self.nodes, Nodes(host, source.options)]
         self.discovery = Discovery(host, source, options, nodes=self._all_nodes[-1], rng=rng, on_end=self._search_ended)
-        self.shards = Shards(host, self.router, self.nodes, self.discovery, source.clustered)
+        self.shards = Shards(host, self.router, self.nodes, self.discovery)
 
     def has(self, job: Job | None) -> bool:
         return job in self.jobs or job in self.parked
@@ -202,7 +202,7 @@ class Machine:
                 if self.cache is not None and served_before != router.primary_of:
                     self.cache.clear()
             self.nodes.use_topology(topology, self.host.now())
-        has_moved = not self.discovery.has_doubts and router.confirm_moves()
+        has_moved = not self.discovery.doubtful and router.confirm_moves()
         if has_changed:
             self.host.report(TopologyChanged(topology, is_new_cluster))
             for shard, slot in first_slots(former).items():

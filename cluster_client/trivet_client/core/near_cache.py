@@ -52,13 +52,16 @@ class ReplyCache:
 
     def __init__(self, limits: NearCache) -> None:
         self.limits = limits
+        self._hits = 0
+        self._misses = 0
+        self.clear()
+
+    def clear(self) -> None:
         self.entries: OrderedDict[bytes, Entry] = OrderedDict()
         # For each link that has filled an entry, the request that shows whether its server still serves reads.
         self.heartbeats: dict[Link, bytes] = {}
         self._requests_of_key: dict[bytes, set[bytes]] = {}
         self._size_bytes = 0
-        self._hits = 0
-        self._misses = 0
 
     @property
     def statistics(self) -> CacheStatistics:
@@ -116,12 +119,6 @@ class ReplyCache:
         for key in keys or ():
             for request in list(self._requests_of_key.get(key, ())):
                 self.remove(self.entries[request])
-
-    def clear(self) -> None:
-        self.entries.clear()
-        self.heartbeats.clear()
-        self._requests_of_key.clear()
-        self._size_bytes = 0
 
     def _evict(self) -> None:
         while len(self.entries) > self.limits.max_entries or self._size_bytes > self.limits.max_bytes:

@@ -9,6 +9,7 @@ last one, and would lead the call there.
 
 import random
 from collections.abc import Callable
+from functools import cache
 from typing import Final
 
 from trivet_client.core.calls import RETRY_CODES, Call, Decision
@@ -33,7 +34,7 @@ class Router:
     def __init__(self, topology: Topology, options: Options, rng: random.Random, clustered: bool = True) -> None:
         self._options = options
         self._rng = rng
-        self._clustered = clustered
+        self.clustered = clustered
         # The sender and the target of each slot's MOVED that waits for a search, and the targets that have passed one.
         self._unconfirmed: dict[int, tuple[Address, Address]] = {}
         self._confirmed: set[Address] = set()
@@ -51,7 +52,7 @@ class Router:
         self._moved: tuple[Topology, dict[int, Address], Topology] = topology, {}, topology
         # The primary of each slot, or None if no live one is known.
         self.primary_of: list[Address | None] = []
-        self._redirection_targets: dict[tuple[str, str], Address] = {}
+        self._remap = cache(self._options.remap)
         ends = [first for first, _ in topology.ranges[1:]] + [SLOT_COUNT]
         for (first, shard), end in zip(topology.ranges, ends, strict=True):
             primary = None if shard is None or shard.primary in topology.failed else shard.primary
@@ -104,7 +105,7 @@ class Router:
             return ()
         if (call.block_s and not call.waits_for_index) or call.name in _CURSOR_COMMANDS:
             return ()
-        slot = call.slot if self._clustered else 0
+        slot = call.slot if self.clustered else 0
         shard = None if slot is None or slot in self.moves else self.fetched.owners[slot]
         return () if shard is None else shard.replicas
 
@@ -117,7 +118,7 @@ class Router:
         code, _, rest = text.partition(" ")
         if code == "MOVED" and asked in self.replicas_for(call):
             call.primary_only = True
-        if code in ("MOVED", "ASK") and self._clustered and call.node is None:
+        if code in ("MOVED", "ASK") and self.clustered and call.node is None:
             call.last_cause = text
             return self._redirect(call, code, rest, asked, may_wait)
         if code not in RETRY_CODES or text.endswith("via CLIENT UNBLOCK"):
@@ -137,10 +138,7 @@ class Router:
             return retry_later(call, call.last_cause)
         try:
             slot = int(slot_text)
-            address = self._redirection_targets.get((target, asked.host))
-            if address is None:
-                address = self._options.remap(parse_address(target.removeprefix("?"), asked.host))
-                self._redirection_targets[target, asked.host] = address
+            address = self._remap(parse_address(target.removeprefix("?"), asked.host))
         except ValueError:
             return Decision.RETURN
         if not 0 <= slot < SLOT_COUNT:

@@ -130,12 +130,11 @@ class ShardState:
 class Shards:
     """`troubled` has only the shards with a fault, so that an ordinary call need not look for its own."""
 
-    def __init__(self, host: Host, router: Router, nodes: Nodes, discovery: Discovery, clustered: bool) -> None:
+    def __init__(self, host: Host, router: Router, nodes: Nodes, discovery: Discovery) -> None:
         self._host = host
         self._router = router
         self._nodes = nodes
         self._discovery = discovery
-        self._clustered = clustered
         self._resumed_at = 0.0
         self.outages = Outages(host, self.primary_at)
         router.is_working = self.is_working
@@ -154,7 +153,7 @@ class Shards:
 
     def primary_of(self, call: Call) -> Address:
         """Return the primary of the call's shard, also if it has failed."""
-        slot = call.slot if self._clustered else 0
+        slot = call.slot if self._router.clustered else 0
         return NOWHERE if slot is None else self.primary_at(slot)
 
     def primary_at(self, slot: int) -> Address:
