@@ -6,7 +6,7 @@ import pytest
 from tests.support.client_checks import eventually
 from tests.support.scripted_server import UNKNOWN, scripted
 from trivet_client import ClusterUnavailable, ConnectionLost
-from trivet_client.core import outcomes, sessions
+from trivet_client.core import flight, sessions
 from trivet_client.core.link import WINDOW
 from trivet_client.core.router import retry_later
 
@@ -177,7 +177,7 @@ def repeat_dropped(call, cause):
 RULES = {
     "C2": (a_write_waits_for_its_session, sessions, "_refuse_waiting", lambda *_: None),
     "C8": (an_administrative_command_stays_lost, sessions, "_can_act_unrecorded", lambda _: False),
-    "C9": (a_write_without_a_receipt_is_not_repeated, outcomes, "_handle_dropped", repeat_dropped),
+    "C9": (a_write_without_a_receipt_is_not_repeated, flight, "_handle_dropped", repeat_dropped),
 }
 
 

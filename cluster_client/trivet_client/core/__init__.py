@@ -4,10 +4,9 @@ machine          the state of one client, and the jobs that callers wait for
 batch            the job that runs commands in rounds; `caching`, `fail_fast`, `watch` and `health` are its policies
 deadline         the time of a job, and all that does not count towards it
 placement        chooses each call's link, and states the promise about order
-flight           the requests that a batch has under way; `outcomes` decides what their replies mean
+flight           the requests that a batch has under way, and what their replies mean
 shards           whether a shard is well, suspect or down; its probe, its queue of waiting batches, and its outages
 order            which commands of a pipeline may be repeated without changing their order
-abandoned        the writes of cancelled callers, which later calls must not overtake
 sessions         after a lost reply, asks a shard with synchronous replication what has run
 bookmarks        after a break, asks a primary what a watch or a subscription has missed
 near_cache       replies that the server promises to invalidate
@@ -19,6 +18,6 @@ router           chooses the node for a command
 calls            a command with its keys and attempts; `command_table` finds the keys
 nodes            the connections to each server
 group_commit     one WAIT confirms the writes of many callers
-login            the `handshake` of each link, and when to call the user's function for credentials
+login            the handshake of each link, and when to call the user's function for credentials
 link             one connection: requests out, replies in
 """

@@ -1,7 +1,7 @@
 """The job that runs calls: one command, or a pipeline.
 
 Calls run in rounds. `placement` chooses their links, and the batch's `Flight` sends them all at the same time. When all
-have ended, `outcomes` and `order` have decided which calls stay open. The next round follows at once after a
+have ended, the flight and `order` have decided which calls stay open. The next round follows at once after a
 redirection. Otherwise the batch waits in the queues of `shards`, as it does with calls for a shard that is not well.
 
 Each further feature is a `Policy` that the batch is given: the near cache, `fail_fast`, WATCH and health checks.
@@ -11,13 +11,13 @@ import math
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from trivet_client.core import order, outcomes, placement
-from trivet_client.core.abandoned import Write
+from trivet_client.core import order, placement
 from trivet_client.core.calls import Call, Decision
 from trivet_client.core.deadline import Deadline
-from trivet_client.core.flight import Flight
+from trivet_client.core.flight import Flight, handle_failure
 from trivet_client.core.link import TICK_S, Link
 from trivet_client.core.machine import CLOSED, Job, Machine
+from trivet_client.core.nodes import AbandonedWrite
 from trivet_client.core.router import retry_later
 from trivet_client.core.shards import State
 from trivet_client.errors import ClusterUnavailable, ConnectionRejected
@@ -39,9 +39,6 @@ class Policy:
     def admit(self, batch: "Batch") -> None:
         """Before the first round: change `batch.open`. If no call stays, the batch ends without a further step."""
 
-    def waited(self, batch: "Batch", since: float, now: float) -> None:
-        """The batch has spent this time in a queue."""
-
     def tick_in_queue(self, batch: "Batch", now: float) -> float:
         """The batch is in a queue, and may give up. Return the time of the next tick."""
         return math.inf
@@ -52,7 +49,7 @@ class Policy:
     def before_retry(self, batch: "Batch") -> None:
         """The open calls get another round, except those that this ends."""
 
-    def finish(self, batch: "Batch") -> None:
+    def before_finish(self, batch: "Batch") -> None:
         """All calls have their outcomes. After an interruption, this can run twice."""
 
 
@@ -61,11 +58,13 @@ class Batch(Job):
 
     rounds = 0
     is_waiting = False
+    # The time that it has spent in queues, without stalls.
+    queued_s = 0.0
     has_given_up = False
     abort_cause: str | None = None
     # The calls use only this holder's link.
     pin: placement.Pin | None = None
-    _earlier_writes: Sequence[Write] = ()
+    _earlier_writes: Sequence[AbandonedWrite] = ()
 
     def __init__(
         self, calls: Sequence[Call], options: Options, policies: Sequence[Policy] = (), is_patient: bool = False
@@ -92,7 +91,7 @@ class Batch(Job):
         if 0 < timeout_s < 2 * TICK_S:
             # Only a tick that is due before the deadline shows a stall in time. The links ask for the usual ticks.
             machine.host.tick_by(now + timeout_s / 2)
-        if machine.nodes.abandoned.links:
+        if machine.nodes.abandoned:
             self._earlier_writes = placement.earlier_writes(machine, self.open, self.pin)
         if machine.router.fetched is EMPTY:
             machine.host.tick_by(now + TICK_S)
@@ -102,7 +101,7 @@ class Batch(Job):
 
     def tick(self, now: float) -> float:
         if self.is_waiting:
-            self._count_wait(now)
+            self._end_lap(now)
         else:
             self.flight.credit_congestion()
         if now >= self.deadline.at:
@@ -124,10 +123,11 @@ class Batch(Job):
     def search_ended(self, has_changed: bool) -> None:
         failure = self.machine.discovery.failure
         if has_changed and not self.rounds:
+            self.deadline.next_lap(self.machine.host.now())
             self._start_round()
         elif failure is not None and not self.rounds:
             for call in self.open:
-                outcomes.handle_failure(call, failure, str(failure), False)
+                handle_failure(call, failure, str(failure), False)
             if isinstance(failure, ConnectionRejected) or not self.options.retry_timeout_s:
                 self.give_up()
             else:
@@ -150,7 +150,7 @@ class Batch(Job):
 
     def finish(self) -> None:
         for policy in self._policies:
-            policy.finish(self)
+            policy.before_finish(self)
         # Without this circle of references, the calls' values are freed at once.
         self.flight.on_end = None
         super().finish()
@@ -158,7 +158,7 @@ class Batch(Job):
     # Waiting.
 
     def resume(self) -> None:
-        self._count_wait(self.machine.host.now())
+        self._end_lap(self.machine.host.now())
         self._stop_waiting()
         self.machine.host.tick_by(self.deadline.at)
         self._start_round()
@@ -185,17 +185,14 @@ class Batch(Job):
         self.machine.shards.leave(self)
         self.is_waiting = False
 
-    def _count_wait(self, now: float) -> None:
+    def _end_lap(self, now: float) -> None:
         """A suspect node may only be busy. Then a blocking command would rightly have spent this time there."""
         waited_s = self.deadline.next_lap(now)
-        for policy in self._policies if self.is_waiting else ():
-            policy.waited(self, now - waited_s, now)
+        if self.is_waiting:
+            self.queued_s += waited_s - self.machine.host.stalls.between_s(now - waited_s, now)
         if any(shard.state is State.SUSPECT for shard in self.machine.shards.awaited.get(self, ())):
             self.deadline.credit_block(min(waited_s, next((call.block_s for call in self.open if call.wait), 0.0)))
-        self._shorten_block(waited_s)
-
-    def _shorten_block(self, waited_s: float) -> None:
-        """The first open call that blocks has begun to wait only after the answered calls of its link."""
+        # The first open call that blocks has begun to wait only after the answered calls of its link.
         blocking = next((call for call in self.open if call.block_s), None)
         if blocking is not None:
             answered = (call for call in self.flight.tried if call.link is blocking.link and call.decision is _RETURN)
@@ -212,9 +209,6 @@ class Batch(Job):
 
     def _start_round(self) -> None:
         now = self.machine.host.now()
-        lap_s = self.deadline.next_lap(now)
-        if self.rounds:
-            self._shorten_block(lap_s)
         if now >= self.deadline.at and now >= self._after_stalls(now):
             self._abort(_TOO_LATE)
             return
@@ -270,8 +264,8 @@ class Batch(Job):
             self.give_up()
             return
         self.machine.host.report(Retry(self.open[0].name, len(self.open), self.open[0].last_cause))
+        self._end_lap(self.machine.host.now())
         if must_wait:
-            self._count_wait(self.machine.host.now())
             self._wait()
         else:
             self._start_round()

@@ -10,7 +10,7 @@ from typing import Final
 from trivet_client.core.batch import Batch, Policy
 from trivet_client.core.calls import Call
 from trivet_client.core.command_table import KNOWN_COMMANDS
-from trivet_client.core.handshake import Purpose
+from trivet_client.core.link import Purpose
 from trivet_client.core.machine import Machine
 from trivet_client.core.near_cache import Entry, ReplyCache
 
@@ -50,7 +50,7 @@ class Caching(Policy):
                 batch.open, call.primary_only = [call, *self._ttls], True
         _invalidate_written(batch, cache)
 
-    def finish(self, batch: Batch) -> None:
+    def before_finish(self, batch: Batch) -> None:
         cache = batch.machine.cache
         assert cache is not None
         if self._reserved is not None:

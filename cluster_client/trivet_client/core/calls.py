@@ -24,11 +24,10 @@ _CROSS_SLOT: Final = "CROSSSLOT Keys in request don't hash to the same slot"
 _OWN_CONNECTION_COMMANDS: Final = frozenset(
     {b"MULTI", b"EXEC", b"DISCARD", b"WATCH", b"UNWATCH", b"WAIT", b"SELECT", b"AUTH", b"HELLO", b"RESET", b"QUIT"}
     | {b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE", b"UNSUBSCRIBE", b"PUNSUBSCRIBE", b"SUNSUBSCRIBE", b"MONITOR"}
-    | {b"SYNC", b"PSYNC", b"REPLCONF", b"ASKING", b"READONLY", b"READWRITE", b"WAITAOF"}
+    | {b"SYNC", b"PSYNC", b"REPLCONF", b"ASKING", b"READONLY", b"READWRITE", b"WAITAOF", b"SCRIPT DEBUG"}
+    | {b"CLIENT " + each for each in (b"REPLY", b"TRACKING", b"CACHING", b"SETNAME", b"NO-EVICT", b"NO-TOUCH")}
 )
-_OWN_CONNECTION_CLIENT_SUBCOMMANDS: Final = frozenset(
-    {b"REPLY", b"TRACKING", b"CACHING", b"SETNAME", b"NO-EVICT", b"NO-TOUCH"}
-)
+_WITH_SUBCOMMANDS: Final = frozenset({b"CLIENT", b"CLUSTER", b"CONFIG", b"FUNCTION", b"SCRIPT"})
 # Without a key, these can change any key.
 _WRITES_TO_ANY_KEY: Final = frozenset(
     {"FLUSHALL", "FLUSHDB", "SWAPDB", "EVAL", "EVALSHA", "FCALL", "FT.DROPINDEX", "FT.DROP"}
@@ -107,9 +106,8 @@ class Call:
     may_have_run = False
     # The node that an attempt may have kept busy until its link broke. No other node gets the call (rule B8).
     busy_node: Address | None = None
-    # How many links to one node have broken in a row while it owed the reply, and whether the last one has timed out.
+    # How many links to one node have broken in a row while it owed the reply.
     breaks = 0
-    has_timed_out = False
 
     def __init__(self, words: tuple[Any, ...], slot: int | None, info: CommandInfo) -> None:
         self.words: tuple[Any, ...] = as_words(words)
@@ -267,7 +265,7 @@ class CallMaker:
             raise ValueError("a command needs a name")
         arguments = tuple(map(encode_argument, words))
         if needs_own_connection(arguments):
-            raise ValueError(f"{arguments[0].decode()} needs a connection of its own: use connection()")
+            raise ValueError(f"{full_name(arguments).decode()} needs a connection of its own: use connection()")
         info = self.table.info(arguments)
         call = Call(arguments, self.slot_of([arguments[index] for index in info.key_positions(arguments)]), info)
         self._add_particulars(call, arguments)
@@ -304,9 +302,7 @@ class CallMaker:
         return slots.pop() if len(slots) == 1 else None
 
     def _add_particulars(self, call: Call, arguments: tuple[bytes, ...]) -> None:
-        name = arguments[0].upper()
-        if name in (b"SCRIPT", b"FUNCTION", b"CLUSTER"):
-            name = b" ".join(arguments[:2]).upper()
+        name = full_name(arguments)
         if call.info.blocks:
             call.wait = wait_of(list(arguments))
             if call.wait is not None:
@@ -329,20 +325,20 @@ class CallMaker:
             self._scripts[script_sha(arguments[2])] = arguments[2]
         elif name == b"SCRIPT FLUSH":
             self._scripts.clear()
-        elif name == b"SCRIPT DEBUG":
-            raise ValueError("SCRIPT DEBUG needs a connection of its own: use connection()")
 
 
 def script_sha(source: bytes) -> bytes:
     return hashlib.sha1(source, usedforsecurity=False).hexdigest().encode()
 
 
-def needs_own_connection(arguments: Sequence[bytes]) -> bool:
-    """Return whether the command depends on the state of its connection."""
+def full_name(arguments: Sequence[bytes]) -> bytes:
+    """Return the name in capitals, with the subcommand if the client's tables tell these apart."""
     name = arguments[0].upper()
-    if name == b"CLIENT" and len(arguments) > 1:
-        return arguments[1].upper() in _OWN_CONNECTION_CLIENT_SUBCOMMANDS
-    return name in _OWN_CONNECTION_COMMANDS
+    return b" ".join(arguments[:2]).upper() if name in _WITH_SUBCOMMANDS else name
+
+
+def needs_own_connection(arguments: Sequence[bytes]) -> bool:
+    return full_name(arguments) in _OWN_CONNECTION_COMMANDS
 
 
 def _index_wait_s(name: bytes, arguments: Sequence[bytes]) -> float:

@@ -37,7 +37,6 @@ class Probing(Job):
 
 
 class FailFast(Policy):
-    _queued_s = 0.0
     _admitted: Sequence[Call] = ()
 
     def admit(self, batch: Batch) -> None:
@@ -45,16 +44,13 @@ class FailFast(Policy):
             batch.open = [call for call in batch.open if not _is_refused(batch, call)]
         self._admitted = batch.open
 
-    def waited(self, batch: Batch, since: float, now: float) -> None:
-        self._queued_s += now - since - batch.machine.host.stalls.between_s(since, now)
-
     def tick_in_queue(self, batch: Batch, now: float) -> float:
         limit_s = batch.options.fail_fast_after_s
-        if self._queued_s >= limit_s and _waits_behind_another(batch):
+        if batch.queued_s >= limit_s and _waits_behind_another(batch):
             batch.give_up(f"within {limit_s:g} s, while another call waits for its shard")
-        return now + max(TICK_S, limit_s - self._queued_s)
+        return now + max(TICK_S, limit_s - batch.queued_s)
 
-    def finish(self, batch: Batch) -> None:
+    def before_finish(self, batch: Batch) -> None:
         # A call that was cancelled says nothing about its shard.
         for call in self._admitted if batch.abort_cause != CLOSED else ():
             if isinstance(call.outcome, (ClusterUnavailable, ConnectionLost)) and _has_waited_in_vain(batch, call):

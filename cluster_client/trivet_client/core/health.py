@@ -43,7 +43,7 @@ class Health:
         return self.is_ready
 
 
-class HealthCheck(Job):
+class HealthCheck(Job, Policy):
     """Checks the shards of the known topology at the same time. `health` is its result.
 
     Each shard has a batch of its own. In one batch, a silent shard would keep the others from their second round.
@@ -58,14 +58,14 @@ class HealthCheck(Job):
     def start(self, machine: Machine) -> None:
         self.machine = machine
         shards = machine.router.fetched.shards
-        self._checks = [Batch(self._calls(shard), self._options, [_Reporting(self)]) for shard in shards]
+        self._checks = [Batch(self._calls(shard), self._options, [self]) for shard in shards]
         super().start(machine)
         for check in self._checks:
             check.start(machine)
-        self.conclude()
+        self.before_finish(None)
 
     def recover(self, failure: Exception) -> None:
-        self.conclude()
+        self.before_finish(None)
 
     def _calls(self, shard: Shard) -> list[Call]:
         """PING succeeds in a cluster that is down. EXISTS does not, but an ACL can refuse its key first."""
@@ -76,8 +76,9 @@ class HealthCheck(Job):
             call.slot, call.primary_only, call.is_broadcast = key_slot(key), True, True
         return calls
 
-    def conclude(self, ending: Batch | None = None) -> None:
-        if self.is_done or not all(check.is_done or check is ending for check in self._checks):
+    def before_finish(self, batch: Batch | None) -> None:
+        """Conclude if no other batch still runs."""
+        if self.is_done or not all(check.is_done or check is batch for check in self._checks):
             return
         machine = self.machine
         faults = {
@@ -100,14 +101,6 @@ class HealthCheck(Job):
         if shard is None or shard.state is State.WELL or not (fault or shard.is_awaited(self.machine.host.now())):
             return ShardHealth(known, "well" if fault is None else "down", waiting_calls, fault)
         return ShardHealth(known, "suspect" if shard.state is State.SUSPECT else "down", waiting_calls, shard.cause)
-
-
-class _Reporting(Policy):
-    def __init__(self, check: HealthCheck) -> None:
-        self._check = check
-
-    def finish(self, batch: Batch) -> None:
-        self._check.conclude(batch)
 
 
 @lru_cache

@@ -19,7 +19,6 @@ from typing import Any, Final, Protocol
 
 from trivet_client.arguments import pack_command
 from trivet_client.core.deadline import Stalls
-from trivet_client.core.handshake import Purpose
 from trivet_client.events import Event
 from trivet_client.options import Credentials, Options
 from trivet_wire.addresses import Address
@@ -34,12 +33,23 @@ HEARTBEAT_S: Final = 0.5
 # A server is silent if its reply is this late, beyond its usual round trip.
 _SILENT_AFTER_S: Final = 0.5
 PING: Final = pack_command(("PING",))
+CLOSE_SESSION: Final = pack_command(("RECEIPTS", "CLOSE"))
 # The usual resolver waits five seconds for a name server, and tries twice.
 LONGEST_LOOKUP_S: Final = 15.0
 _WRITE_BYTES: Final = 1 << 20
 _BUSY_NOTICE: Final = [BOOKMARK, BUSY, b""]
 
 OnCredentials = Callable[[Credentials | Exception], None]
+OnLink = Callable[["Link"], None]
+
+
+class Purpose(enum.Enum):
+    PLAIN = enum.auto()
+    # Reads from a replica that has its data. Other connections lack READONLY, so that a demoted primary redirects them.
+    REPLICA_READS = enum.auto()
+    TRACKING = enum.auto()
+    # The owner reads all replies, so the client must not send an AUTH of its own.
+    RAW = enum.auto()
 
 
 class LinkState(enum.Enum):
@@ -148,11 +158,8 @@ class Bookmarks:
 
     def obstacle(self, former: "Bookmarks") -> ErrorReply | None:
         """Return why this link cannot continue the `former` one, or None. The node must have answered."""
-        if (
-            self.refusal is not None
-            or self.process == former.process
-            or (self.is_synchronous and former.is_synchronous)
-        ):
+        has_history = self.process == former.process or (self.is_synchronous and former.is_synchronous)
+        if self.refusal is not None or has_history:
             return self.refusal
         return ErrorReply("NOHISTORY the primary has restarted or changed without synchronous replication")
 
@@ -180,16 +187,6 @@ class RoundTrip:
     def note(self, seconds: float) -> None:
         self._latest_s.append(seconds)
         self.usual_s = min(self._longest_s, *self._latest_s)
-
-
-class Server(Protocol):
-    """What a link needs from its node."""
-
-    address: Address
-    round_trip: RoundTrip
-
-    def link_connected(self, link: "Link") -> None:
-        """Lead the link through its handshake."""
 
 
 class _Window:
@@ -256,21 +253,25 @@ class Link:
     has_kept_node_busy = False
     # At the latest such notice: the first unanswered exchange, and the number of its replies.
     _busy_at: tuple[Exchange, int] | None = None
+    # The shell sends these bytes before it closes the socket, if it can.
     farewell = b""
-    _greeting: Exchange | None = None
     # An exchange that has left the idle link, until its first reply. It measures the round trip, at most once a tick.
     _timed: Exchange | None = None
     _timed_at = -math.inf
 
-    def __init__(self, host: Host, server: Server, options: Options, purpose: Purpose) -> None:
-        self.address = server.address
+    def __init__(
+        self, host: Host, address: Address, options: Options, purpose: Purpose, *, trip: RoundTrip, log_in: OnLink
+    ) -> None:
+        self.address = address
         self.options = options
         self.purpose = purpose
         self.response_timeout_s = options.response_timeout_s
         self._host = host
-        self._server = server
+        self._round_trip = trip
+        self._log_in = log_in
         self._reader = reply_reader()
-        self._on_close: list[Callable[[Link], None]] = []
+        self._on_close: list[OnLink] = []
+        self._greetings: OrderedDict[Exchange, None] = OrderedDict()
         self._window = _Window()
         self._queued, self._sent = self._window.queued, self._window.sent
 
@@ -310,8 +311,8 @@ class Link:
     def session(self) -> Numbering | None:
         return self._window.session
 
-    def is_idle_but_for(self, exchange: Exchange | None) -> bool:
-        return self.is_ready and all(each is exchange for each in chain(self._sent, self._queued))
+    def is_idle_but_for_heartbeats(self) -> bool:
+        return self.is_ready and all(type(each) is Heartbeat for each in chain(self._sent, self._queued))
 
     def overdue_s(self, now: float) -> float:
         """Return for how long the server has owed an answer. It is not positive if none is due."""
@@ -321,7 +322,7 @@ class Link:
 
     def late_s(self, now: float) -> float:
         """Return by how much an answer is later than usual. A step of opening can take three round trips."""
-        return self.overdue_s(now) - self._server.round_trip.usual_s * (1 if self.is_ready else 3)
+        return self.overdue_s(now) - self._round_trip.usual_s * (1 if self.is_ready else 3)
 
     def is_silent(self, now: float) -> bool:
         return self.is_ready and self.late_s(now) >= _SILENT_AFTER_S
@@ -339,7 +340,7 @@ class Link:
 
     def greet(self, exchange: Exchange) -> None:
         """Send a request of the handshake. The queued exchanges wait until the link is ready."""
-        self._greeting = exchange
+        self._greetings[exchange] = None
         self._host.flush_soon(self)
 
     def submit(self, exchange: Exchange) -> None:
@@ -388,7 +389,9 @@ class Link:
     def discard(self, failure: Exception | None) -> None:
         """Count as closed, and tell nobody."""
         if not self.is_closed:
-            self.failure, self.farewell = failure, b"" if failure is not None or self._sent else self.farewell
+            self.failure = failure
+            if failure is None and not self._sent and self.session is not None and self.session.id:
+                self.farewell = CLOSE_SESSION
             self.enter(_CLOSED)
 
     def check_timeout(self, now: float) -> None:
@@ -402,12 +405,8 @@ class Link:
 
     # What features ask of a link.
 
-    def call_at_close(self, callback: Callable[["Link"], None]) -> None:
+    def call_at_close(self, callback: OnLink) -> None:
         self._on_close.append(callback)
-
-    def send_at_close(self, farewell: bytes) -> None:
-        """The shell sends these bytes if it can, unless the link fails or lacks replies."""
-        self.farewell = farewell
 
     def pass_replies_to(self, intercept: Callable[[Reply], bool]) -> None:
         """The function sees each reply after the handshake, and returns whether it takes it. Else pushes are lost."""
@@ -446,14 +445,11 @@ class Link:
 
     def connected(self) -> None:
         self.enter(LinkState.AWAITING_CREDENTIALS)
-        self._server.link_connected(self)
+        self._log_in(self)
 
     def take_output(self) -> bytes:
         """Return the next bytes to send. Their requests count as sent from now on."""
-        queued, window = self._queued, self._window
-        if self.state is not _READY:
-            greeting, self._greeting = self._greeting, None
-            queued = OrderedDict() if greeting is None else OrderedDict({greeting: None})
+        queued, window = self._queued if self.state is _READY else self._greetings, self._window
         if not queued:
             return b""
         if not self._sent:
@@ -509,7 +505,7 @@ class Link:
                     exchange.on_end(exchange)
         if (timed := self._timed) is not None and timed.replies:
             self._timed = None
-            self._server.round_trip.note(self.heard_at - self._timed_at)
+            self._round_trip.note(self.heard_at - self._timed_at)
         if self._queued:
             self._host.flush_soon(self)
 

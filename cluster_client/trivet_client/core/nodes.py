@@ -17,12 +17,10 @@ A blocked link is rightly silent. To learn whether its server lives, the shared 
 import math
 from collections.abc import Callable, Container, Iterable
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 from weakref import WeakSet
 
-from trivet_client.core.abandoned import AbandonedWrites
-from trivet_client.core.handshake import Purpose
-from trivet_client.core.link import HEARTBEAT_S, PING, TICK_S, Exchange, Heartbeat, Host, Link, RoundTrip
+from trivet_client.core.link import HEARTBEAT_S, PING, TICK_S, Exchange, Heartbeat, Host, Link, Purpose, RoundTrip
 from trivet_client.core.login import Login
 from trivet_client.core.near_cache import ReplyCache
 from trivet_client.errors import describe
@@ -46,6 +44,17 @@ _OPENING_MAX: Final = 64
 
 # Moves a borrower's requests from its waiting link to an open one.
 OnSpare = Callable[[Link, Link], None]
+
+
+class AbandonedWrite(NamedTuple):
+    """It was sent, and its caller has stopped waiting. Later calls must not overtake it (P1 in `placement`)."""
+
+    link: Link
+    exchange: Exchange
+
+    @property
+    def is_pending(self) -> bool:
+        return len(self.exchange.replies) < self.exchange.count and not self.link.is_closed
 
 
 class Offer:
@@ -79,7 +88,6 @@ class Node:
     # No link has become ready since the last one has failed.
     _is_failing = False
     _has_confirmed_writes = False
-    _heartbeat: Exchange | None = None
 
     def __init__(self, nodes: "Nodes", address: Address, round_trip: RoundTrip) -> None:
         self.address = address
@@ -100,7 +108,7 @@ class Node:
         # A broken link makes the next one ask for a session again.
         self.sessions = Offer()
         self.bookmarks = Offer()
-        self._nodes, self._host, self._options = nodes, nodes.host, nodes.options
+        self._nodes, self._host, self._options, self._login = nodes, nodes.host, nodes.options, nodes.login
 
     @property
     def plain_link(self) -> Link | None:
@@ -177,7 +185,7 @@ class Node:
 
     def take_back(self, link: Link) -> None:
         first, is_surplus = next(iter(self._waiting), link), len(self.lent) > 1 and self._free() < 0
-        if link in self._nodes.abandoned.links:
+        if link in self._nodes.abandoned:
             self._draining[link] = None
             self._host.tick_by(self._host.now() + TICK_S)
         elif not link.is_idle or link in self.retired or first.purpose is not link.purpose or is_surplus:
@@ -211,8 +219,7 @@ class Node:
         if now - self._pinged_at >= period_s:
             link, cache, self._pinged_at = self.shared_link(), self._nodes.cache, math.inf
             request = PING if cache is None else cache.heartbeats.get(link, PING)
-            self._heartbeat = Heartbeat(request, 1, partial(self._heartbeat_ended, request, now))
-            link.submit(self._heartbeat)
+            link.submit(Heartbeat(request, 1, partial(self._heartbeat_ended, request, now)))
 
     def tick(self, now: float) -> float:
         """Return the pause until the next tick."""
@@ -227,9 +234,6 @@ class Node:
             pause_s = HEARTBEAT_S
         return pause_s if all(link.is_idle for link in self.links) else TICK_S
 
-    def link_connected(self, link: Link) -> None:
-        self._nodes.login.supply(link)
-
     def link_ready(self, link: Link) -> None:
         self._is_failing, self._refused_at = False, -math.inf
         self._opening.discard(link)
@@ -241,7 +245,7 @@ class Node:
         return self._options.max_connections_per_node - kept - len(self.links) + len(self._waiting)
 
     def _new_link(self, purpose: Purpose) -> Link:
-        link = Link(self._host, self, self._options, purpose)
+        link = Link(self._host, self.address, self._options, purpose, trip=self.round_trip, log_in=self._login.supply)
         link.call_at_close(self._forget)
         self.links[link] = None
         return link
@@ -260,7 +264,7 @@ class Node:
         # The time of the last reply would not do: the blocking shell can read it long after its arrival.
         # For the same reason, the reply to a heartbeat can stay unread for hours.
         is_old = 0 < self._options.health_check_interval_s <= self._host.now() - link.sent_at
-        if is_old and link.is_idle_but_for(self._heartbeat):
+        if is_old and link.is_idle_but_for_heartbeats():
             link.close()
         return link.is_closed
 
@@ -268,7 +272,7 @@ class Node:
         for links in (self.links, self.spare, self._waiting, self._draining):
             links.pop(link, None)
         self.lent.discard(link)
-        self._nodes.login.forget(link)
+        self._login.forget(link)
         self._shared = {purpose: each for purpose, each in self._shared.items() if each is not link}
         if link.failure is not None:
             now = self._host.now()
@@ -305,12 +309,12 @@ class Node:
         unused = [*self.spare, *(self.links_for_writes() if self.is_listed else self._shared.values())]
         unused = [link for link in unused if now - link.heard_at >= _UNUSED_S]
         unused += [link for link in self.links if link not in self.lent and link in self.retired]
-        drained = [link for link in self._draining if link not in self._nodes.abandoned.links]
+        drained = [link for link in self._draining if link not in self._nodes.abandoned]
         for link in [*(each for each in unused if each.is_idle), *drained]:
             link.close()
 
     def _heartbeat_ended(self, request: bytes, sent_at: float, exchange: Exchange) -> None:
-        self._pinged_at, self._heartbeat, cache = sent_at, None, self._nodes.cache
+        self._pinged_at, cache = sent_at, self._nodes.cache
         if exchange.failure is None:
             if cache is not None and request is not PING and isinstance(exchange.replies[0], ErrorReply):
                 cache.clear()
@@ -341,7 +345,8 @@ class Nodes:
         self.host, self.options, self.cache = host, options, cache
         self.on_refusal, self.wants_late_replies = on_refusal, wants_late_replies
         self.login = Login(host, options, self.retire, lambda link: self.at(link.address).link_ready(link))
-        self.abandoned = AbandonedWrites()
+        # A link answers in order, so its latest write to each key is enough. The key None stands for all keys.
+        self.abandoned: dict[Link, dict[bytes | None, AbandonedWrite]] = {}
         self._nodes: dict[Address, Node] = {}
 
     def at(self, address: Address) -> Node:
@@ -383,7 +388,10 @@ class Nodes:
 
     def tick(self, now: float) -> float:
         """Return the time of the next tick."""
-        self.abandoned.forget_answered()
+        for link, writes in list(self.abandoned.items()):
+            self.abandoned[link] = {key: write for key, write in writes.items() if write.is_pending}
+            if not self.abandoned[link]:
+                del self.abandoned[link]
         pause_s = math.inf
         for node in list(self._nodes.values()):
             pause_s = min(pause_s, node.tick(now))

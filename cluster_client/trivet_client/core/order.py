@@ -17,7 +17,7 @@ WAIT counts the replicas that have the writes of its connection. So it is repeat
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from trivet_client.core.calls import Call, Decision, WaitCall
+from trivet_client.core.calls import Call, Decision, WaitCall, full_name
 from trivet_client.errors import ClusterUnavailable, ConnectionLost
 from trivet_client.options import RetryLost
 
@@ -25,9 +25,7 @@ from trivet_client.options import RetryLost
 _REPEATABLE: Final = frozenset(
     {b"SETEX", b"PSETEX", b"MSET", b"HMSET", b"SETRANGE", b"LSET", b"PFMERGE"}
     | {b"PING", b"ECHO", b"INFO", b"TIME", b"ROLE", b"LASTSAVE", b"COMMAND", b"PUBSUB"}
-)
-_REPEATABLE_SUBCOMMANDS: Final = frozenset(
-    {b"SCRIPT LOAD", b"SCRIPT EXISTS", b"FUNCTION LIST", b"FUNCTION DUMP", b"CONFIG GET"}
+    | {b"SCRIPT LOAD", b"SCRIPT EXISTS", b"FUNCTION LIST", b"FUNCTION DUMP", b"CONFIG GET"}
     | {b"CLUSTER NODES", b"CLUSTER INFO", b"CLUSTER SHARDS", b"CLUSTER SLOTS", b"CLUSTER KEYSLOT"}
 )
 # The same, unless an option can change the second reply.
@@ -38,13 +36,13 @@ _OVERWRITES: Final = frozenset({"SET", "SETEX", "PSETEX", "MSET"})
 
 def is_repeatable(arguments: Sequence[bytes]) -> bool:
     """Return whether this command has the same effect and reply if it runs twice."""
-    name = arguments[0].upper()
+    name = full_name(arguments)
     if name in _REPEATABLE_WITHOUT_OPTIONS:
         return not any(argument.upper() in _ONCE_ONLY_OPTIONS for argument in arguments[3:])
     if name == b"JSON.SET":
         # Any other path could match something else the second time.
         return len(arguments) == 4 and arguments[2] in (b"$", b".")
-    return name in _REPEATABLE or b" ".join(arguments[:2]).upper() in _REPEATABLE_SUBCOMMANDS
+    return name in _REPEATABLE
 
 
 def decide(calls: Sequence[Call], retry_lost: RetryLost) -> None:

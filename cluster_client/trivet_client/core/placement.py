@@ -2,8 +2,10 @@
 
 The promise: the commands of one caller on one key run in the caller's order, whatever links they take.
 
-P1. A caller's next batch begins after the last one has ended. If that has left a write under way, the next one waits
-    for the write's reply, unless it follows on the same link (`abandoned`).
+P1. A caller's next batch begins after the last one has ended. If that was cancelled or has met its deadline, its sent
+    writes can still run. The release of a lock could then overtake the acquisition, and the lock would stay held by
+    nobody. So later calls on the keys of such a write wait for its reply, unless they follow on the same link. The keys
+    stand for the caller, because a clean-up often runs in another task.
 P2. The calls of a round that go to one node take one link. A call whose key has an earlier call for another node stays
     for a later round, and a replica gets no read in a slot that the batch writes.
 P3. If a call must wait for its shard, so do all of the batch's calls for that shard.
@@ -23,11 +25,10 @@ from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
 from trivet_client.core import order
-from trivet_client.core.abandoned import Write
 from trivet_client.core.calls import Call, WaitCall
 from trivet_client.core.link import Link
 from trivet_client.core.machine import Machine
-from trivet_client.core.nodes import Node
+from trivet_client.core.nodes import AbandonedWrite, Node
 from trivet_client.options import Options
 from trivet_wire.addresses import Address
 
@@ -72,7 +73,7 @@ def link_for(node: Node, calls: Sequence[Call], options: Options, borrow: Callab
         link = node.link_for_repetitions()
     if link is not None and broken:
         node.retired.add(link)
-        if any(call.has_timed_out for call in broken):
+        if any(call.link is not None and isinstance(call.link.failure, TimeoutError) for call in broken):
             # The node has answered the probe, so it was only slow. The same timeout would strike again.
             link.allow_silence(min(options.retry_timeout_s / 2, _LONGEST_PATIENCE_S))
     return link or node.shared_link()
@@ -83,12 +84,23 @@ def _committing_link(node: Node, replicas: int) -> Link:
     return node.link_for_writes(replicas, 0) or next(iter(node.links_for_writes(1)), None) or node.shared_link()
 
 
-def earlier_writes(machine: Machine, calls: Sequence[Call], pin: Pin | None) -> list[Write]:
+def note_abandoned(machine: Machine, write: AbandonedWrite, calls: Sequence[Call]) -> None:
+    """An exchange that blocks does not count. Its link must close at once, or its BLPOP could take an element."""
+    if write.exchange.is_sent and not write.exchange.block_s and write.is_pending:
+        for key in (key for call in calls if not call.info.reads_only for key in call.keys_or_all):
+            machine.nodes.abandoned.setdefault(write.link, {})[key] = write
+
+
+def earlier_writes(machine: Machine, calls: Sequence[Call], pin: Pin | None) -> list[AbandonedWrite]:
     """Return the abandoned writes for which a new batch must wait (P1)."""
-    writes = (each for each in machine.nodes.abandoned.before(calls) if each.is_pending)
-    return [
-        each for each in writes if pin is not None or usual_link(machine, each.link.address, calls) is not each.link
-    ]
+    keys = {key for call in calls for key in call.keys_or_all}
+    earlier: list[AbandonedWrite] = []
+    for link, writes in machine.nodes.abandoned.items() if keys else ():
+        related = writes.values() if None in keys else filter(None, map(writes.get, [None, *keys]))
+        pending = [write for write in related if write.is_pending]
+        if pending and (pin is not None or usual_link(machine, link.address, calls) is not link):
+            earlier += pending
+    return earlier
 
 
 def in_order(machine: Machine, calls: Sequence[Call], is_first_round: bool) -> Sequence[Call]:

@@ -3,8 +3,7 @@
 from collections import deque
 from typing import Final
 
-from trivet_client.core.handshake import Purpose
-from trivet_client.core.link import Exchange
+from trivet_client.core.link import Exchange, Purpose
 from trivet_client.core.machine import Machine, Signal, Until
 from trivet_wire.addresses import Address
 from trivet_wire.reply_reader import ConnectionClosed, Reply

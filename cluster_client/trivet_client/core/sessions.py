@@ -39,14 +39,13 @@ from typing import Final
 from trivet_client.arguments import pack_command
 from trivet_client.core.calls import Call, TransactionCall
 from trivet_client.core.discovery import search_pause_s
-from trivet_client.core.link import TICK_S, Exchange, Link
+from trivet_client.core.link import CLOSE_SESSION, TICK_S, Exchange, Link
 from trivet_client.core.machine import Job, Machine
 from trivet_client.core.order import is_repeatable
 from trivet_client.options import Options
 from trivet_wire.addresses import Address
 from trivet_wire.reply_reader import INCOMPLETE, ConnectionClosed, ErrorReply, PushNotification, Reply, reply_reader
 
-_CLOSE: Final = pack_command(("RECEIPTS", "CLOSE"))
 _ACK: Final = b"*3\r\n$8\r\nRECEIPTS\r\n$3\r\nACK\r\n$%d\r\n%b\r\n"
 _OPEN: Final = pack_command(("RECEIPTS", "OPEN", "SYNC"))
 # The answers of a node with asynchronous replication, and of servers and proxies that do not know the command.
@@ -103,8 +102,6 @@ class CoveredExchange(Exchange):
     first = 0
     # The shard has answered. Requests that still have no reply have changed nothing, and never will.
     is_settled = False
-    # It was not sent, because the node has answered RECEIPTS OPEN with this error.
-    refusal: ErrorReply | None = None
 
     @property
     def received(self) -> int:
@@ -138,7 +135,6 @@ def _answered(machine: Machine, link: Link, session: Session, exchange: Exchange
     offer.hang_ups = 0
     if isinstance(reply, bytes) and len(reply) >= _SHORTEST_ID_BYTES:
         session.id, offer.was_accepted = reply, True
-        link.send_at_close(_CLOSE)
         return
     has_none = not isinstance(reply, ErrorReply) or reply.code in _NO_SESSIONS_CODES
     link.drop_session(for_good=has_none)
@@ -152,7 +148,7 @@ def _answered(machine: Machine, link: Link, session: Session, exchange: Exchange
 def _refuse_waiting(link: Link, refusal: ErrorReply) -> None:
     waiting = [exchange for exchange in link.queued if isinstance(exchange, CoveredExchange)]
     for exchange in waiting:
-        exchange.refusal = refusal
+        exchange.failure = refusal
     link.end_unsent(waiting)
 
 
@@ -165,9 +161,11 @@ def resume(machine: Machine, exchange: CoveredExchange, first: Call) -> bool:
     if session is None or exchange.is_settled or exchange.is_read or len(exchange.replies) == exchange.count:
         return False
     job = session.resumption
-    if job is None or job.is_done or job not in machine.jobs:
-        job = session.resumption = Resumption(session)
+    if job is None or job.is_done or not machine.has(job):
+        job = session.resumption = Resumption(session, machine.host.now())
         job.start(machine)
+        # The other exchanges of the link join before this tick.
+        machine.host.tick_by(machine.host.now())
     job.waiting[exchange] = None
     slot = first.slot if machine.clustered else 0
     if slot is not None and not exchange.block_s and not first.asking_at:
@@ -192,18 +190,12 @@ class Resumption(Job):
     to be another one, the job asks all primaries, and the members too: a shard without slots is in no topology.
     """
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: Session, now: float) -> None:
         self.waiting: dict[CoveredExchange, None] = {}
-        self._session = session
+        self._session, self._started_at = session, now
         self._asked: set[Address] = set()
         self._next_at: dict[Address, float] = {}
         self._strangers: set[Address] = set()
-
-    def start(self, machine: Machine) -> None:
-        self._started_at = machine.host.now()
-        super().start(machine)
-        # The other exchanges of the link join before this tick.
-        machine.host.tick_by(machine.host.now())
 
     def tick(self, now: float) -> float:
         machine = self.machine
@@ -246,7 +238,7 @@ class Resumption(Job):
             # Another question, or RECEIPTS OPEN, has the link until its answer.
             return
         received = min(exchange.received for exchange in self.waiting)
-        requests = [] if link.session is None else [_CLOSE]
+        requests = [] if link.session is None else [CLOSE_SESSION]
         requests.append(pack_command(("RECEIPTS", "RESUME", session.id, received, session.sent)))
         question = Exchange(b"".join(requests), len(requests), partial(self._answered, link))
         self._asked.add(address)
@@ -254,8 +246,9 @@ class Resumption(Job):
 
     def _answered(self, link: Link, question: Exchange) -> None:
         answer = question.replies[-1] if question.failure is None else None
-        if isinstance(answer, list):
-            link.send_at_close(_CLOSE)
+        if isinstance(answer, list) and link.session is not None:
+            # The link has the session now, and so ends it.
+            link.session.id = self._session.id
         link.close()
         self._asked.remove(link.address)
         match answer:

@@ -20,8 +20,7 @@ from typing import Final
 
 from attrs import field, frozen
 
-from trivet_client.core.handshake import PASSING_ERRORS
-from trivet_client.core.login import NoCredentials
+from trivet_client.core.login import PASSING_ERRORS, NoCredentials
 from trivet_client.errors import AuthenticationError, ConnectionRejected
 from trivet_client.options import Options
 from trivet_client.topology import (

@@ -9,10 +9,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from trivet_client.arguments import pack_command
-from trivet_client.core import order, outcomes
+from trivet_client.core import order
 from trivet_client.core.batch import Batch, Policy
 from trivet_client.core.bookmarks import can_continue_watch
 from trivet_client.core.calls import RETRY_CODES, Call, Decision, TransactionCall
+from trivet_client.core.flight import handle_error, without_endless
 from trivet_client.core.link import Bookmarks, Exchange, Link
 from trivet_client.errors import ClusterUnavailable, CrossSlotError, WatchError
 from trivet_client.options import Options
@@ -51,7 +52,7 @@ class Watch(Policy):
         if is_checked and (refusal := _refusal_of_watch(link.bookmarks)) is not None:
             call.outcome, flight.needs_decisions = None, True
             batch.machine.nodes.at(link.address).retired.add(link)
-            outcomes.handle_error(flight.attempt_on(link), call, refusal)
+            handle_error(flight, link, call, refusal)
         else:
             self.held, flight.borrowed = link, ()
 
@@ -117,7 +118,7 @@ class Continuation(Policy):
             else:
                 link.close()
 
-    def finish(self, batch: Batch) -> None:
+    def before_finish(self, batch: Batch) -> None:
         if isinstance(batch.calls[0].outcome, Exception):
             self._watch.failure = batch.calls[0].outcome
         for user in list(self._watch.users):
@@ -154,14 +155,14 @@ class Watched(Policy):
         failure = self._watch.failure
         kind = WatchUnavailable if isinstance(failure, ClusterUnavailable) else WatchError
         # After a WatchError, the caller would run an endless transaction again.
-        for call in outcomes.without_endless(batch.open, None):
+        for call in without_endless(batch.open, None):
             if call.may_have_written:
                 order.give_up(call, "was lost")
             else:
                 cause = call.last_cause if failure is None else f"{call.last_cause}, then {failure}"
                 call.decision, call.outcome = Decision.RETURN, kind(f"the keys are no longer watched: {cause}")
 
-    def finish(self, batch: Batch) -> None:
+    def before_finish(self, batch: Batch) -> None:
         watch, first = self._watch, batch.calls[0]
         watch.users.pop(batch, None)
         for call in batch.calls:

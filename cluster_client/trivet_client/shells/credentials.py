@@ -6,9 +6,8 @@ from inspect import isawaitable, iscoroutine, iscoroutinefunction
 from typing import Any, Protocol
 
 from trivet_client.arguments import pack_command
-from trivet_client.core.handshake import auth_request
 from trivet_client.core.link import OnCredentials
-from trivet_client.core.login import NoCredentials
+from trivet_client.core.login import NoCredentials, auth_request
 from trivet_client.options import Credentials
 
 

@@ -192,7 +192,7 @@ async def test_unused_connections_close(connected, cluster):
         assert primary.call("CLIENT", "LIST").count(b"name=app") == 1
 
 
-MODULES_OF_A_BATCH = {f"trivet_client.core.{name}" for name in ("batch", "deadline", "flight", "outcomes", "placement")}
+MODULES_OF_A_BATCH = {f"trivet_client.core.{name}" for name in ("batch", "deadline", "flight", "placement")}
 
 
 class Interruption(Exception):
