@@ -635,12 +635,16 @@ def _advise_on_missing_primary(sample: FleetSample) -> str:
     )
 
 
+_DIVERGED_ADVICE: Final = (
+    "A replica that waits for REPLICAOF and its primary have different data, and both serve them. If those of the "
+    "primary are right, send that command: the replica then follows, and sets its own data aside in a file."
+)
+
+
 def _advise_on_wait(sample: FleetSample) -> str:
-    if any("waiting_replica" in node.info for node in sample.nodes):
-        return (
-            "The primary and this replica have different data, and both serve them. If those of the primary are right, "
-            "send that command: the replica then follows, and sets its own data aside in a file."
-        )
+    diverged = sum("waiting_replica" in node.info for node in sample.nodes)
+    if diverged >= len(list(waits_for_data(sample))):
+        return _DIVERGED_ADVICE
     text = (
         "Start the missing node with its files, and no write is lost. Accept the loss only if they are gone for good."
     )
@@ -650,7 +654,7 @@ def _advise_on_wait(sample: FleetSample) -> str:
             " Most sentinels must know the node that accepts it. If SENTINEL REPLICAS of a new one lacks that node, "
             "stop the sentinel, add `sentinel known-replica NAME HOST PORT` to its file, and start it."
         )
-    return text + _how_to_give_up(sample)
+    return text + _how_to_give_up(sample) + (f" {_DIVERGED_ADVICE}" if diverged else "")
 
 
 def _may_recover_data(sample: FleetSample) -> bool:

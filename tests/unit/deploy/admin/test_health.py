@@ -313,3 +313,16 @@ def test_a_failover_counts_once_for_all_its_witnesses() -> None:
 def test_the_replica_that_a_restarted_primary_copies_is_no_problem_of_its_own():
     sample = fleet(node(0, info={"recovery_source": "b:3"}), node(3, info={"master_link_status": "down"}))
     assert [finding.rule.name for finding in check(sample)] == ["loading"]
+
+
+def test_a_replica_that_keeps_its_data_does_not_hide_the_advice_for_another_wait():
+    kept = {"waits_for": "b:1", "wait_reason": "c:4 has other data", "wait_command": "REPLICAOF b 1"}
+    diverged = [node(1, info={"waiting_replica": "ip=c,port=4"}), node(4, info=kept)]
+
+    def advice(*changed):
+        return {each.advice for each in check(fleet(*changed)) if each.rule.name == "waits-for-data"}.pop()
+
+    assert "Start the missing node" not in advice(*diverged)
+    both = advice(*diverged, dead(0), node(3, info=WAITS))
+    assert "Start the missing node" in both
+    assert "have different data" in both
