@@ -29,6 +29,7 @@ _IDLE_S: Final = 0.005
 _UNANSWERED_MAX: Final = 16
 # How long the node sends keys before it serves clients again.
 _STEP_S: Final = 0.003
+_PROBE_S: Final = 1.0
 
 
 class SlotMigrations(SlotMigrationControl):
@@ -108,10 +109,7 @@ class SlotMigrations(SlotMigrationControl):
         rest = b""
         with self._host.fail_after(server.config.repl_timeout):
             while export.unanswered():
-                data = await stream.receive_some(_RECEIVE_BYTES)
-                if not data:
-                    raise OSError("closed by the target")
-                *replies, rest = (rest + data).split(b"\r\n")
+                *replies, rest = (rest + await self._receive(stream)).split(b"\r\n")
                 self._handle_replies(export, replies)
 
     def _handle_replies(self, export: Export, replies: list[bytes]) -> None:
@@ -149,7 +147,7 @@ class SlotMigrations(SlotMigrationControl):
                 await stream.send_at_once(request)
                 unanswered += 1
                 while unanswered >= _UNANSWERED_MAX:
-                    unanswered -= await _receive(stream)
+                    unanswered -= _count_replies(await self._receive(stream))
             migration.acknowledged_ms = self._server.stopwatch.clock.monotonic_ms()
             migration.copied_bytes = writer.preserved_bytes()
             migration.message = f"{written} of {count} keys sent"
@@ -159,18 +157,24 @@ class SlotMigrations(SlotMigrationControl):
                 step_ends_s = self._host.monotonic_s() + _STEP_S
         with self._host.fail_after(config.repl_timeout):
             while unanswered:
-                unanswered -= await _receive(stream)
+                unanswered -= _count_replies(await self._receive(stream))
+
+    async def _receive(self, stream: Stream) -> bytes:
+        """Wait for bytes, and send an empty line each second: only then does a restarted machine reset the link."""
+        while True:
+            with self._host.cancel_scope(_PROBE_S):
+                if data := await stream.receive_some(_RECEIVE_BYTES):
+                    return data
+                raise ConnectionError("closed by the target")
+            await stream.send_all(b"\r\n")
 
 
 class _RefusedError(OSError):
     """The target has replied to keys with an error."""
 
 
-async def _receive(stream: Stream) -> int:
-    """Return how many replies have arrived."""
-    data = await stream.receive_some(_RECEIVE_BYTES)
-    if not data:
-        raise ConnectionError("closed by the target")
+def _count_replies(data: bytes) -> int:
+    """Raises _RefusedError if one of them is an error."""
     if b"-" in data:
         raise _RefusedError(data.partition(b"-")[2].partition(b"\r")[0].decode(errors="replace"))
     return data.count(b"\n")

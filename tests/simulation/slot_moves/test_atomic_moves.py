@@ -245,3 +245,19 @@ def test_a_synchronous_move_ends_although_the_replica_of_the_target_is_far_away(
     assert move.system.info(move.target)["sync_members"] == "2"
     move.system.heal()
     move.check_owner(move.target)
+
+
+@pytest.mark.parametrize("state", ["snapshotting", "waiting-to-pause"])
+def test_the_source_soon_notices_that_the_targets_machine_has_restarted(simulate, state):
+    """The machine has acknowledged the source's last bytes, so TCP has nothing to repeat."""
+    system = simulate(Deployment(shards=2, settings={"repl-timeout": 60}))
+    move = Move(system)
+    move.advance_to(state)
+    move.target.pause()
+    configure(system, [move.source], "rdb-key-save-delay", 0)
+    demand(system, move.source, "SET", KEYS[0], "later")
+    system.world.run(400)
+    move.target.lose_power()
+    move.target.start()
+    system.world.run(3000)
+    assert move.state(move.source) == "failed"
