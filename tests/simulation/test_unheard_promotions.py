@@ -130,3 +130,31 @@ def test_a_handover_waits_for_the_epoch_that_a_slot_migration_delays(simulate):
     heal()
     system.expect(lambda: heir.is_primary, "the handover")
     assert heir.state.myself.config_epoch > unheard.state.myself.config_epoch
+
+
+@pytest.mark.parametrize("sentinels", [0, 3])
+@pytest.mark.parametrize("stop", ["pause", "kill"])
+def test_a_renewed_claim_that_nobody_has_heard_loses_against_a_later_promotion(simulate, sentinels, stop):
+    system = simulate(Deployment(shards=3, replicas=2, sentinels=sentinels, mode="async"))
+    primary, away, heir = system.shards[0]
+    epoch = primary.state.myself.config_epoch
+
+    def silence_once_renewed():
+        if primary.state.myself.config_epoch != epoch:
+            system.world.cut([primary], system.servers)
+            primary.watchers.remove(silence_once_renewed)
+
+    away.kill()
+    primary.pause()
+    system.world.run(600)
+    primary.watchers.append(silence_once_renewed)
+    primary.resume()
+    system.expect(lambda: primary.state.myself.config_epoch != epoch, "the renewal")
+    getattr(primary, stop)()
+    system.expect(lambda: served(heir), "the failover")
+    demand(system, heir, "SET", KEY, "acknowledged")
+    for connection in primary.interface.connections():
+        connection.reset()
+    system.heal()
+    system.wait_until_whole()
+    assert system.call(heir, "GET", KEY) == b"acknowledged"

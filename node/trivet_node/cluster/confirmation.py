@@ -18,6 +18,8 @@ then the voters must confirm once more, because by now they know if that replica
 This node stops waiting for a replica that does not answer. That replica may have taken over without being heard, and
 would win the slots when it returns. So the confirmed claim gets a new epoch, which outdates the replica's.
 That epoch waits until a manual failover has ended. So a replica may not begin one while another replica is silent.
+The last requests tell the others of that epoch in advance, as the current epoch. Otherwise this node could save it and
+fail before anyone has heard of it, and would win against its successor when it returns.
 
 A primary that restarts may have loaded older data than a replica has, for example after a power failure. It still asks
 for confirmation. But then it hands its slots over to that replica (manual_failover.py) instead of serving them.
@@ -33,7 +35,7 @@ from typing import Final
 
 from trivet_node.cluster import messages, sending, versions
 from trivet_node.cluster.claims import missed_moves, successors
-from trivet_node.cluster.epochs import EpochCause, greatest_epoch, may_take_epoch, take_epoch
+from trivet_node.cluster.epochs import EpochCause, greatest_epoch, may_take_epoch, observe_epoch, take_epoch
 from trivet_node.cluster.failure import mark_returned
 from trivet_node.cluster.messages import NodeRecord
 from trivet_node.cluster.nodes import FAIL, NEVER, ClusterNode, earliest, same_shard
@@ -53,6 +55,7 @@ _RENEWAL_STEP: Final = 1000
 def require_confirmation(state: ClusterState) -> None:
     """Mark the claim as unconfirmed from now on. Requests that were sent earlier no longer count."""
     state.unconfirmed_since_ms = state.now_ms
+    state.renewal_epoch = 0
     state.claim_request_at_ms = max(state.claim_request_at_ms, state.now_ms)
 
 
@@ -66,7 +69,9 @@ def tick(state: ClusterState) -> None:
     if state.renews_claim and state.unconfirmed_since_ms == NEVER and not _lets_another_claim(state):
         state.renews_claim = False
         if state.myself.is_voter() and may_take_epoch(state, EpochCause.RENEWAL):
-            take_epoch(state, EpochCause.RENEWAL, greatest_epoch(state) + _RENEWAL_STEP)
+            greatest = greatest_epoch(state)
+            is_unused = state.myself.config_epoch < state.renewal_epoch == greatest
+            take_epoch(state, EpochCause.RENEWAL, greatest if is_unused else greatest + _RENEWAL_STEP)
 
 
 def _next_round_ms(state: ClusterState) -> int:
@@ -114,6 +119,10 @@ def _check_answers(state: ClusterState) -> None:
             state.renews_claim = True
     elif state.now_ms >= state.claim_request_at_ms:
         state.claim_request_at_ms = _next_round_ms(state)
+        will_renew = state.renews_claim or any(_wait_ends_ms(state, each) <= state.now_ms for each in silent)
+        if will_renew and not state.renewal_epoch:
+            state.renewal_epoch = greatest_epoch(state) + _RENEWAL_STEP
+            observe_epoch(state, state.renewal_epoch)
         # An answer that expires before the next round could never count together with the missing ones.
         lasting_from_ms = max(valid_from_ms, state.claim_request_at_ms - _validity_ms(state))
         for node in state.other_nodes():

@@ -213,6 +213,8 @@ class ClusterState:
         # This node's claim gets a newer epoch when it is confirmed and no handover is under way. A replica may have
         # taken over without being heard, or a command has asked for the epoch during a handover.
         self.renews_claim: bool = False
+        # The epoch that this node has announced for that renewal, or 0.
+        self.renewal_epoch: int = 0
         # The shard's record names its primary. Only that node may outdate the claims of the others.
         self.follows_record: bool = False
         self.may_renew_claim: bool = True
