@@ -320,3 +320,18 @@ def test_a_primary_restarts_after_a_handover_while_the_sentinels_are_in_tilt_mod
     assert primary.is_primary
     assert replica.is_primary
     assert Reason.RETURNED in check(load)
+
+
+def test_a_target_ends_just_after_it_has_taken_an_epoch_without_votes(simulate):
+    """The rules find that epoch in the log of a process that has ended, so its successor may share it."""
+    system = simulate(VOTING)
+    watch_rules(system)
+    (primary, replica), (source, _), _ = system.shards
+    slot = source.state.myself.slots.bit_length() - 1
+    demand(system, primary, "CLUSTER", "SETSLOT", slot, "IMPORTING", source.state.myself.id)
+    on_step(system, "key move: the target has run SETSLOT NODE", primary.lose_power)
+    system.ask(primary, "CLUSTER", "SETSLOT", slot, "NODE", primary.state.myself.id)
+    system.expect(lambda: replica.is_primary, "the failover")
+    system.heal()
+    system.wait_until_whole()
+    assert set(system.excuses.counts()) == {Reason.SHARED_EPOCH}

@@ -85,9 +85,10 @@ class _Rules:
         if not node.is_ready:
             return
         timeline, myself = self._world.timeline, node.state.myself
-        host, searched = self._searched.get(node, (None, 0))
-        for line in timeline[searched:] if host is node.host else ():
-            if line.source == node.name and (vote := _VOTE.fullmatch(line.text)):
+        host, searched = self._searched.get(node, (None, len(timeline)))
+        for line in timeline[searched:]:
+            # A process that has ended may not have saved its last vote.
+            if line.source == node.name and host is node.host and (vote := _VOTE.fullmatch(line.text)):
                 self._choose("votes", myself.id, int(vote[2]), vote[1])
             elif line.source == node.name and (claim := _UNVOTED_EPOCH.fullmatch(line.text)):
                 self._without_votes.add((node, int(claim[1])))
