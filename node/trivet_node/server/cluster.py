@@ -14,6 +14,7 @@ The machine returns effects. This module carries out those on data, roles and su
 while a command runs or a snapshot is loaded. The host carries out the others at once: files, links and messages.
 """
 
+from collections.abc import Callable
 from random import Random
 from typing import Final
 
@@ -79,10 +80,13 @@ _LONG_MS: Final = 2**62
 _EARLIER_IDS_MAX: Final = 8
 
 
-def join(server: Server, config_text: str) -> None:
+def join(server: Server, config_text: str, lacks_address: Callable[[str], bool] = lambda _: False) -> None:
     """Start cluster mode. `config_text` is the content of nodes.conf, empty without a file. Raises ConfigFileError."""
     options = _present_options(server)
     state = _first_state(options, server.random, config_text)
+    if state.myself.host and not options.announce_host and lacks_address(state.myself.host):
+        # A new container has another address. The next message shows which one other nodes connect to.
+        state.myself.host = ""
     apply_options(state, options)
     state.todo |= SAVE
     server.cluster = ClusterMachine(state)

@@ -40,7 +40,6 @@ from trivet_node.shell.other_tasks import Duty
 from trivet_node.shell.tls import NodeTls
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.config_text import to_bytes
-from trivet_wire.host.disk import Disk
 from trivet_wire.host.file_lock import FileLock
 from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import READABLE, WRITABLE, ListenError
@@ -70,17 +69,17 @@ def open_bus_listeners(host: Host, config: Config) -> list[socket.socket]:
     return listeners
 
 
-def join_cluster(disk: Disk, server: Server) -> FileLock:
+def join_cluster(host: Host, server: Server) -> FileLock:
     """Lock and read nodes.conf, and start cluster mode. Return the lock.
 
     Raises FileInUse, another OSError or ConfigFileError. Then the file has not changed.
     """
-    path = Path(server.config.cluster_config_file)
+    disk, path = host.disk, Path(server.config.cluster_config_file)
     lock = FileLock(disk, path, create=True)
     # Invalid bytes lead to a ConfigFileError that shows them.
     text = disk.read(path).decode(errors="backslashreplace")
     try:
-        cluster.join(server, text)
+        cluster.join(server, text, host.lacks_address)
     except ConfigFileError as error:
         raise ConfigFileError(f"{disk.absolute(path)}: {error}") from error
     return lock

@@ -198,7 +198,7 @@ class Node:
         log = self.server.log
         try:
             listeners = open_bus_listeners(self._host, self.config)
-            lock = join_cluster(self._host.disk, self.server)
+            lock = join_cluster(self._host, self.server)
         except ListenError as error:
             log.warning(f"Failed listening on the cluster bus: {error}, aborting.")
         except ConfigFileError as error:

@@ -110,6 +110,10 @@ class Host(ABC):
     # Sockets. None of them blocks. Those of a simulation have only the methods of socket.socket that drivers use.
 
     @abstractmethod
+    def lacks_address(self, address: str) -> bool:
+        """Return whether an IP address certainly does not belong to this machine."""
+
+    @abstractmethod
     def listen(self, addresses: Sequence[str], port: int, backlog: int) -> list[socket.socket]:
         """Return a listening socket for each of the `bind` addresses, or none if `port` is 0. Raises ListenError."""
 

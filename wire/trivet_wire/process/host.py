@@ -79,6 +79,9 @@ class SystemHost(Host):
     async def wait_for_disk(self, work: Callable[[], T]) -> T:
         return await trio.to_thread.run_sync(work, limiter=self._disk_threads)
 
+    def lacks_address(self, address: str) -> bool:
+        return listeners.lacks_address(address)
+
     def listen(self, addresses: Sequence[str], port: int, backlog: int) -> list[socket.socket]:
         return listeners.open_tcp(addresses, port, backlog)
 

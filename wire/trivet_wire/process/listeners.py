@@ -19,6 +19,17 @@ from trivet_wire.resolving import resolving
 _MISSING: Final = frozenset({errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, errno.EPROTONOSUPPORT})
 
 
+def lacks_address(address: str) -> bool:
+    """Return whether the system refuses to bind a socket to an IP address. A host name is not looked up."""
+    try:
+        family, kind, _, _, local = socket.getaddrinfo(address, 0, 0, socket.SOCK_STREAM, 0, socket.AI_NUMERICHOST)[0]
+        with socket.socket(family, kind) as sock:
+            sock.bind(local)
+    except OSError as error:
+        return error.errno in _MISSING
+    return False
+
+
 def open_tcp(addresses: Sequence[str], port: int, backlog: int) -> list[socket.socket]:
     """Return a listening socket for each of `addresses`, or none if `port` is 0.
 

@@ -289,6 +289,9 @@ class SimulatedHost(Host):
 
     # Sockets.
 
+    def lacks_address(self, address: str) -> bool:
+        return address != self._owner.interface.address
+
     def listen(self, addresses: Sequence[str], port: int, backlog: int) -> list[socket.socket]:
         """The machine has one address, so `addresses` do not matter."""
         return [cast(socket.socket, self._owner.interface.listen(port))] if port else []

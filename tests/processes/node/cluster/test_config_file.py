@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes import require_redis_server, start_redis_server, wait_until
+from tests.support.processes import require_redis_server, start_redis_server, start_trivet_node, wait_until
 from trivet_node.cluster.config_file import decode_config, encode_config
 from trivet_node.cluster.options import ClusterOptions
 from trivet_node.cluster.slots import ALL_SLOTS
@@ -49,3 +49,14 @@ def test_redis_reads_ours(tmp_path: Path) -> None:
         check=False,
     )
     assert f"Node configuration loaded, I'm {ME}" in done.stdout, done.stdout
+
+
+@pytest.mark.parametrize(("saved", "kept"), [("127.0.0.1", "127.0.0.1"), ("192.0.2.1", "")])
+def test_a_node_forgets_an_address_that_its_machine_no_longer_has(tmp_path: Path, saved: str, kept: str) -> None:
+    with start_trivet_node(tmp_path, "--cluster-enabled", "yes") as node:
+        node.stop()
+        path = node.directory / "nodes.conf"
+        path.write_text(path.read_text().replace(f" :{node.port}@", f" {saved}:{node.port}@"))
+        assert saved in path.read_text()
+        node.start()
+        assert f" {kept}:{node.port}@".encode() in node.call("CLUSTER", "NODES")
