@@ -335,3 +335,20 @@ def test_a_target_ends_just_after_it_has_taken_an_epoch_without_votes(simulate):
     system.heal()
     system.wait_until_whole()
     assert set(system.excuses.counts()) == {Reason.SHARED_EPOCH}
+
+
+def test_a_target_restarts_without_moved_keys_that_a_paused_replica_of_the_source_still_has(simulate):
+    """`ReplacedData` blames the restart, and not the replica that later applies its primary's deletion."""
+    system = simulate(attrs.evolve(VOTING, appendfsync="", settings={"save": "3600 1"}))
+    load, (target, heir), (source, paused) = loaded(system), *system.shards[:2]
+    load.stop()
+    system.world.run(100)
+    paused.pause()
+    system.world.cut([target], [heir])
+    system.operator.complete(Operator(system).move_slot(load.slots[1], system.shards[0], is_atomic=False))
+    assert not source.claims(load.slots[1])
+    target.kill()
+    system.expect(lambda: heir.is_primary, "the failover")
+    target.start()
+    system.world.run(500)
+    assert Reason.KEY_MOVE in check(load)

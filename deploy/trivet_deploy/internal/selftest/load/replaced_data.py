@@ -58,6 +58,7 @@ class ReplacedData:
         self._destroyed: dict[str, tuple[SimulatedNode, float]] = {}
         # Of those, the values that a node still tries to write to its failed disk.
         self._unsaved: dict[SimulatedNode, set[str]] = {}
+        self._restarted_without: set[str] = set()
         if system.shape.has_files:
             system.world.step_watchers.append(self._note_step)
 
@@ -103,12 +104,19 @@ class ReplacedData:
             for value in self._unsaved.pop(node, ()):
                 self._destroyed.pop(value, None)
             self._look_at_files(node)
+            self._note_restart(node, _values(before.values()))
         elif changed := [log for key, log in before.items() if not held.logs[key].startswith(log)]:
             older = set(held.files)
             self._look_at_files(node)
             lost = set() if _is_at_limit(node, older & set(held.files)) else self._note_end(node, _values(changed))
             if _still_writes(node):
                 self._unsaved.setdefault(node, set()).update(lost)
+
+    def _note_restart(self, node: SimulatedNode, values: set[str]) -> None:
+        """Keys that have moved here can still be on a replica of their source, which must apply their deletion."""
+        shard = self._system.shard_of(node) if node in self._system.nodes else []
+        keepers = [held for each, held in self._holdings.items() if each in shard or each.is_primary]
+        self._restarted_without |= values.difference(*(held.values() for held in keepers))
 
     def _look_at_files(self, node: SimulatedNode) -> None:
         held, directory = self._holdings[node], node.storage.find(HOME)
@@ -124,7 +132,7 @@ class ReplacedData:
 
     def _note_end(self, node: SimulatedNode, values: set[str]) -> set[str]:
         """A node no longer has some values in one place. Return those that are nowhere else."""
-        lost = values - self._kept() if node in self._system.nodes else set()
+        lost = values - self._restarted_without - self._kept() if node in self._system.nodes else set()
         self._destroyed |= dict.fromkeys(lost, (node, self._system.world.now_ms))
         return lost
 
