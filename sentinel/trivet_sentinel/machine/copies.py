@@ -143,13 +143,15 @@ def has_older_data(group: Group, node: Node) -> bool:
     )
 
 
-def primary_has_files(group: Group) -> bool:
-    """Return whether the primary can return with its data. If it has never answered, the other nodes are the guide."""
+def expects_better(group: Group, copy: Copy) -> bool:
+    """Return whether files can bring back better data. If the primary has never answered, the others are the guide."""
     primary = group.primary
     if primary.keeps_files is None:
         return any(node.keeps_files for node in group.replicas.values())
-    # It may have returned already: empty, and as the replica that its configuration makes it.
-    return primary.keeps_files and (bool(group.cluster) or not lacks_first_copy(primary))
+    if primary.keeps_files and not group.cluster and lacks_first_copy(primary):
+        # It has returned empty, as the replica that its configuration makes it. Its predecessor may still be away.
+        return copy is Copy.NONE and any(node.down_since_ms is not None for node in group.replicas.values())
+    return primary.keeps_files
 
 
 def has_only_lost_its_disk(sentinel: Sentinel, primary: Node) -> bool:

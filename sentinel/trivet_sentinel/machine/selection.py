@@ -96,13 +96,9 @@ def promotion_due_ms(sentinel: Sentinel, group: Group, node: Node) -> int | None
     missing_since_ms = group.primary.missing_since_ms()
     if missing_since_ms is None or copies.has_only_lost_its_disk(sentinel, group.primary):
         return None
-    settings = group.settings
-    delay_ms = promotion_delay_ms(
-        copies.judge(sentinel, group, node),
-        copies.primary_has_files(group),
-        settings.outdated_replica_delay_ms,
-        settings.stale_replica_delay_ms or None,
-    )
+    copy, settings = copies.judge(sentinel, group, node), group.settings
+    delays_ms = settings.outdated_replica_delay_ms, settings.stale_replica_delay_ms or None
+    delay_ms = promotion_delay_ms(copy, copies.expects_better(group, copy), *delays_ms)
     return None if delay_ms is None else missing_since_ms + delay_ms
 
 

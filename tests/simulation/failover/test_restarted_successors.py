@@ -139,3 +139,24 @@ def test_a_restarted_target_of_failover_wins_against_a_lagging_replica(simulate)
     system.expect(lambda: any(node.is_running and node.is_primary for node in system.nodes), "a promotion")
     assert promoted_at(lagging) == []
     assert system.call(target, "GET", KEY) == b"kept"
+
+
+@pytest.mark.parametrize("returns", [True, False])
+def test_a_successor_that_has_lost_its_disk_waits_for_the_former_primary(simulate, returns):
+    system = simulate(Deployment(mode="async"))
+    (former, successor), sentinel = system.nodes, system.sentinels[0]
+    demand(system, former, "SET", KEY, "kept")
+    former.kill()
+    system.wait_until_whole(without=frozenset([former]))
+    successor.kill()
+    successor.storage.wipe()
+    successor.start()
+    system.world.run(15_000)
+    assert not successor.is_primary
+    if returns:
+        former.start()
+    else:
+        assert logged_at(sentinel, "To accept the loss")
+        demand(system, sentinel, "SENTINEL", "FAILOVER", GROUP)
+    system.wait_until_whole(without=frozenset([] if returns else [former]))
+    assert system.call(successor, "GET", KEY) == (b"kept" if returns else None)

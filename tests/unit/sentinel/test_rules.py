@@ -111,7 +111,7 @@ def test_a_primary_that_has_returned_as_an_empty_replica_brings_no_data_back_out
     harness.info[PRIMARY.host] = {**OF_REPLICA, **CASES["first-copy"], "aof_enabled": "1"}
     harness.run(1000)
     harness.group.cluster = cluster
-    assert copies.primary_has_files(harness.group) is bool(cluster)
+    assert copies.expects_better(harness.group, Copy.STALE) is bool(cluster)
 
 
 def test_the_primary_counts_as_down_a_second_after_it_follows_its_successor():
