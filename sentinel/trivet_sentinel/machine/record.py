@@ -265,7 +265,7 @@ def knows_better(sentinel: Sentinel, group: Group, other: Address, config_epoch:
     record, node = decided(sentinel, group), sentinel.find_node(group, other)
     if record is not None and record.members:
         return has_working_primary(sentinel, group)
-    if record is None and (group.cluster or config_epoch == 0 or node is None or node.role != "slave"):
+    if record is None and (group.cluster or node is None or node.role != "slave"):
         # An unknown address may be another one of our primary.
         return False
     return _works_as_primary(group.primary) and not _works_as_primary(node) and config_epoch == group.config_epoch

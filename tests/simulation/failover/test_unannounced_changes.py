@@ -285,3 +285,21 @@ def test_a_replica_that_has_just_joined_takes_over(simulate):
     system.wait_until_whole(without={primary})
     assert joined.is_primary
     assert system.call(joined, "GET", KEY) == b"kept"
+
+
+def test_a_new_sentinel_that_has_met_a_brief_successor_agrees_with_the_others(simulate):
+    """The role has returned before the others have followed, so all still have the first config epoch."""
+    system = simulate(Deployment(mode="async"))
+    (old, successor), (*others, new) = system.nodes, system.sentinels
+    new.kill()
+    new.storage.wipe()
+    demand(system, old, "FAILOVER")
+    system.expect(lambda: successor.is_primary, "the handover")
+    new.start()
+    run_until_logged(system, new, "monitoring its primary")
+    system.world.run(100)
+    demand(system, successor, "FAILOVER")
+    system.expect(lambda: old.is_primary, "the second handover")
+    assert [each.state.groups[GROUP].config_epoch for each in others] == [0, 0]
+    system.wait_until_whole()
+    assert named(system) == {old.address}
