@@ -119,6 +119,7 @@ class AofFiles(AofControl):
 
     def finish_start(self) -> None:
         """Remove the manifest's comments, which have served their purpose, and resume the history. Raises OSError."""
+        aof.record_point(self._server)
         if self.was_edited:
             aof.withdraw_point(self._server)
             if reason := self._server.aof.data_at_risk():

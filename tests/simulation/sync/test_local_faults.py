@@ -18,9 +18,12 @@ def stage(simulate) -> Stage:
     return Stage(simulate(Deployment()))
 
 
-def test_the_only_member_stays_one_after_a_start_that_cannot_write_its_state_file(stage: Stage) -> None:
+@pytest.mark.parametrize("sessions", [0, 1])
+def test_the_only_member_stays_one_after_a_start_that_cannot_write_its_state_file(stage: Stage, sessions: int) -> None:
     primary = stage.primary
     stage.remove_replica()
+    for _ in range(sessions):
+        assert len(stage.call(primary, "RECEIPTS", "OPEN")) == 32
     stage.call(primary, "SHUTDOWN", "NOW")
     # A directory takes the temporary name of the second process. The append-only file can still be written.
     temporary = temporary_path(Path(state_file_name(primary.server.config)), 2)

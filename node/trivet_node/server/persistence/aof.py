@@ -93,7 +93,9 @@ def _perform(server: Server, effect: AofEffect) -> None:
     elif kind == BEGIN_FILE:
         server.propagation.selected = -1
         aof_history.begin_file(server)
-        record_point(server)
+        # A start has not resumed the loaded point yet. If it fails, the files must still end with that point.
+        if not server.aof.history.is_starting:
+            record_point(server)
         flush(server)
     elif kind == EXIT:
         files.give_up()
