@@ -80,6 +80,9 @@ def _history_fields(replication: Replication, selected: int) -> list[tuple[bytes
     """Return the fields with the present point of the history; none if there is no history to continue."""
     if replication.backlog is None or (replication.role.is_replica and not replication.can_resume):
         return []
+    if replication.role.is_recovering() and replication.is_empty_since_start():
+        # If this primary ends before it has the copy of its replica, its next start must count as empty too (R4).
+        return []
     database = max(0, selected) if replication.role.is_primary else replication.selected_database()
     fields = [
         (b"repl-stream-db", b"%d" % database),

@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from tests.simulation.failover.copies import ALONE, KEYS, fill, sizes
-from tests.simulation.operating import demand, logged_at, pipeline, promoted_at
+from tests.simulation.operating import demand, logged_at, pipeline, promoted_at, run_until_logged
 
 pytestmark = pytest.mark.long
 
@@ -155,3 +155,18 @@ def test_the_data_of_an_earlier_primary_never_replace_those_of_the_emptied_one(s
     heal()
     system.world.run(OLD_MS)
     assert counts(system) == [2 * KEYS if can_copy else KEYS] * 2 + [2 * KEYS]
+
+
+@pytest.mark.parametrize("shape", [UNWATCHED, SNAPSHOTS], ids=["append-only file", "snapshots"])
+@pytest.mark.parametrize("end", ["kill", "shutdown"])
+def test_a_primary_that_ends_during_its_copy_takes_the_data_at_its_next_start(simulate, shape, end):
+    system = emptied(simulate, shape, running_ms=100)
+    primary, replica = system.nodes
+    replica.job_s = (2, 2)
+    replica.start()
+    run_until_logged(system, primary, "Full resync from master")
+    if end == "shutdown":
+        system.call(primary, "SHUTDOWN", "SAVE")
+    primary.kill()
+    primary.start()
+    assert sizes(system, system.nodes) == [KEYS] * 2
