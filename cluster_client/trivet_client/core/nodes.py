@@ -85,6 +85,8 @@ class Node:
     failed_at = _pinged_at = -math.inf
     # When the server has refused a link, unless it has accepted one since. A timeout is no refusal.
     _refused_at = -math.inf
+    # Until then, no waiting link opens: a session has broken, and its question for the receipts needs the place.
+    _held_until = -math.inf
     # No link has become ready since the last one has failed.
     _is_failing = False
     _has_confirmed_writes = False
@@ -226,6 +228,7 @@ class Node:
         for link in list(self.links):
             self._check_timeout(link, now)
         self._drop_unused(now)
+        self._open_waiting()
         is_tracking = self._nodes.cache is not None and self.is_listed and False in self._shared
         is_late = any(link.late_s(now) >= SUSPECT_AFTER_S for link in (*self._opening, *self.links_for_writes()))
         pause_s = _UNUSED_S if self.spare or self.links_for_writes() else math.inf
@@ -251,6 +254,8 @@ class Node:
         return link
 
     def _open_waiting(self) -> None:
+        if not self._waiting or self._host.now() < self._held_until:
+            return
         opening_max = min(max(_OPENING_MIN, len(self.lent) - len(self._opening)), _OPENING_MAX)
         while self._waiting and len(self._opening) < opening_max and (not self.lent or self._free() > 0):
             link = next(iter(self._waiting))
@@ -280,6 +285,8 @@ class Node:
             if now - self.failed_at > _LEAVING_S and (link.was_ready or not self._is_failing):
                 self._host.report(ConnectionFailed(link.address, describe(link.failure)))
             self.failed_at, self._is_failing = now, True
+            if link.session is not None:
+                self._held_until = now + TICK_S
             has_timed_out = isinstance(link.failure, TimeoutError)
             if not link.was_ready and not has_timed_out:
                 self._refused_at = now

@@ -232,3 +232,42 @@ async def test_receipts_do_not_wait_for_calls_that_block_for_ever(shell, trivet_
     assert sorted(int(element) for _, element in results[4:]) == list(range(5))
     # One of these is the observer's.
     assert most_links() == 5
+
+
+async def kill_blocked_links(observer, most=None):
+    lines = (await observer.execute("CLIENT", "LIST")).splitlines()
+    pipeline = observer.pipeline()
+    for line in [line for line in lines if b"cmd=blpop" in line][:most]:
+        pipeline.command("CLIENT", "KILL", "ID", line.split()[0].removeprefix(b"id="))
+    assert await pipeline.execute()
+
+
+@pytest.mark.trivet_sentinels(sync=True)
+@pytest.mark.parametrize(("limit", "killed"), [(4, 1), (40, None)])
+async def test_broken_blocking_calls_do_not_cost_other_callers_their_link(shell, trivet_sentinels, limit, killed):
+    """Calls wait for a place, but the questions for receipts get those of the broken links."""
+    has_ended, times_s = [], []
+
+    async def kill():
+        await anyio.sleep(2)
+        await kill_blocked_links(observer, killed)
+        await anyio.sleep(3)
+        has_ended.append(True)
+        await observer.rpush("list", *range(2 * limit))
+
+    async def increment_without_retries():
+        await anyio.sleep(1.5)
+        while not has_ended:
+            began = monotonic()
+            await client.with_options(retry_timeout_s=0).incr("count")
+            times_s.append(monotonic() - began)
+
+    async with (
+        connect(shell, trivet_sentinels, max_connections_per_node=limit) as client,
+        connect(shell, trivet_sentinels) as observer,
+        trivet_sentinels.clients_slow(15),
+    ):
+        pops = [partial(after, 0, client.blpop, "list")] * (2 * limit)
+        results = await together(kill, increment_without_retries, *pops)
+    assert [each for each in results if isinstance(each, Exception)] == []
+    assert max(times_s) < 0.5
