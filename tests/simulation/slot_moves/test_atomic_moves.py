@@ -261,3 +261,15 @@ def test_the_source_soon_notices_that_the_targets_machine_has_restarted(simulate
     move.target.start()
     system.world.run(3000)
     assert move.state(move.source) == "failed"
+
+
+def test_the_empty_lines_of_a_waiting_source_do_not_disturb_a_slow_target(simulate):
+    system = simulate(Deployment(shards=2, settings={"repl-timeout": 60}))
+    move = Move(system)
+    move.advance_to("snapshotting")
+    heal = system.world.cut([move.target], [move.source], both_ways=False)
+    configure(system, [move.source], "rdb-key-save-delay", 0)
+    system.world.run(2500)
+    heal()
+    move.run_until("success", move.source)
+    move.check_owner(move.target)

@@ -100,6 +100,8 @@ class ReplacedData:
         held.server, held.logs = node.server, {key: log_in(node.server, key) for key in self._keys}
         # A snapshot that fills an empty node counts as no change.
         held.dirty = int(node.server.keyspace.dirty) if any(held.logs.values()) else -1
+        if self._restarted_without and node.is_primary:
+            self._restarted_without -= _values(held.logs.values())
         if has_restarted:
             for value in self._unsaved.pop(node, ()):
                 self._destroyed.pop(value, None)
