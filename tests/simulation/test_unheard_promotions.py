@@ -132,11 +132,7 @@ def test_a_handover_waits_for_the_epoch_that_a_slot_migration_delays(simulate):
     assert heir.state.myself.config_epoch > unheard.state.myself.config_epoch
 
 
-@pytest.mark.parametrize("sentinels", [0, 3])
-@pytest.mark.parametrize("stop", ["pause", "kill"])
-def test_a_renewed_claim_that_nobody_has_heard_loses_against_a_later_promotion(simulate, sentinels, stop):
-    system = simulate(Deployment(shards=3, replicas=2, sentinels=sentinels, mode="async"))
-    primary, away, heir = system.shards[0]
+def run_until_renewed_unheard(system, primary):
     epoch = primary.state.myself.config_epoch
 
     def silence_once_renewed():
@@ -144,17 +140,46 @@ def test_a_renewed_claim_that_nobody_has_heard_loses_against_a_later_promotion(s
             system.world.cut([primary], system.servers)
             primary.watchers.remove(silence_once_renewed)
 
-    away.kill()
-    primary.pause()
-    system.world.run(600)
     primary.watchers.append(silence_once_renewed)
-    primary.resume()
     system.expect(lambda: primary.state.myself.config_epoch != epoch, "the renewal")
-    getattr(primary, stop)()
+
+
+def check_that_the_heir_keeps_the_slots(system, primary, heir):
     system.expect(lambda: served(heir), "the failover")
-    demand(system, heir, "SET", KEY, "acknowledged")
+    # The first of up to five shards has the slot of this key.
+    demand(system, heir, "SET", "f", "acknowledged")
     for connection in primary.interface.connections():
         connection.reset()
     system.heal()
     system.wait_until_whole()
-    assert system.call(heir, "GET", KEY) == b"acknowledged"
+    assert system.call(heir, "GET", "f") == b"acknowledged"
+
+
+@pytest.mark.parametrize("sentinels", [0, 3])
+@pytest.mark.parametrize("stop", ["pause", "kill"])
+def test_a_renewed_claim_that_nobody_has_heard_loses_against_a_later_promotion(simulate, sentinels, stop):
+    system = simulate(Deployment(shards=3, replicas=2, sentinels=sentinels, mode="async"))
+    primary, away, heir = system.shards[0]
+    away.kill()
+    primary.pause()
+    system.world.run(600)
+    primary.resume()
+    run_until_renewed_unheard(system, primary)
+    getattr(primary, stop)()
+    check_that_the_heir_keeps_the_slots(system, primary, heir)
+
+
+def test_a_primary_keeps_its_announced_epoch_although_another_one_announces_a_greater_one(simulate):
+    system = simulate(Deployment(shards=5, replicas=2, sentinels=0, mode="async"))
+    (primary, away, heir), (other, other_away), *_ = system.shards
+    for replica, node in ((away, primary), (other_away, other)):
+        replica.kill()
+        node.pause()
+    system.world.run(600)
+    primary.resume()
+    system.world.run(1)
+    other.resume()
+    run_until_renewed_unheard(system, primary)
+    assert primary.state.renewal_epoch < primary.state.current_epoch
+    primary.pause()
+    check_that_the_heir_keeps_the_slots(system, primary, heir)

@@ -69,9 +69,10 @@ def tick(state: ClusterState) -> None:
     if state.renews_claim and state.unconfirmed_since_ms == NEVER and not _lets_another_claim(state):
         state.renews_claim = False
         if state.myself.is_voter() and may_take_epoch(state, EpochCause.RENEWAL):
-            greatest = greatest_epoch(state)
-            is_unused = state.myself.config_epoch < state.renewal_epoch == greatest
-            take_epoch(state, EpochCause.RENEWAL, greatest if is_unused else greatest + _RENEWAL_STEP)
+            # Only the announced epoch is sure to lose against a later promotion, also if others have risen meanwhile.
+            is_announced = state.renewal_epoch > state.myself.config_epoch
+            epoch = state.renewal_epoch if is_announced else greatest_epoch(state) + _RENEWAL_STEP
+            take_epoch(state, EpochCause.RENEWAL, epoch)
 
 
 def _next_round_ms(state: ClusterState) -> int:

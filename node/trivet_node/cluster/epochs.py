@@ -123,7 +123,7 @@ def bump_epoch(state: ClusterState) -> bool:
     if state.myself.config_epoch != 0 and state.myself.config_epoch == greatest_epoch(state):
         return False
     if not may_take_epoch(state, EpochCause.OPERATOR):
-        state.renews_claim = True
+        state.renews_claim, state.renewal_epoch = True, 0
         return False
     take_epoch(state, EpochCause.OPERATOR)
     return True
