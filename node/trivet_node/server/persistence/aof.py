@@ -91,17 +91,21 @@ def _perform(server: Server, effect: AofEffect) -> None:
     elif kind == CLOSE:
         files.close()
     elif kind == BEGIN_FILE:
-        server.propagation.selected = -1
-        aof_history.begin_file(server)
-        # A start has not resumed the loaded point yet. If it fails, the files must still end with that point.
-        if not server.aof.history.is_starting:
-            record_point(server)
-        flush(server)
+        _begin_file(server)
     elif kind == EXIT:
         files.give_up()
     else:
         assert kind == WARN
         server.log.warning(effect.text)
+
+
+def _begin_file(server: Server) -> None:
+    server.propagation.selected = -1
+    aof_history.begin_file(server)
+    # A start has not resumed the loaded point yet. If it fails, the files must still end with that point.
+    if not server.aof.history.is_starting:
+        record_point(server)
+    flush(server)
 
 
 def flush(server: Server, at_once: bool = False) -> None:
