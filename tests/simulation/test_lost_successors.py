@@ -8,17 +8,22 @@ from trivet_deploy.internal.selftest.system import Deployment
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.parametrize("returns_empty", [False, True])
 @pytest.mark.parametrize("replicas", [1, 2])
-def test_sentinels_replace_a_primary_that_they_have_never_seen_in_that_role(simulate, replicas):
+def test_sentinels_replace_a_primary_that_they_have_never_seen_in_that_role(simulate, replicas, returns_empty):
     system = simulate(Deployment(shards=2, replicas=replicas, mode="async"))
     former, successor, *_ = system.shards[0]
     assert system.call(former, "SET", "b", "1") == b"OK"
     system.world.cut([successor], system.sentinels)
     assert system.call(successor, "CLUSTER", "FAILOVER") == b"OK"
     system.expect(lambda: not former.is_primary, "the handover")
+    system.world.run(10 * MESSAGES_MS * returns_empty)
     successor.kill()
+    if returns_empty:
+        successor.storage.wipe()
+        system.heal()
     system.wait_until_whole(without=frozenset([successor]))
-    (primary,) = [node for node in system.shards[0] if node.is_primary]
+    (primary,) = [node for node in system.shards[0] if node.is_primary and node is not successor]
     assert system.call(primary, "GET", "b") == b"1"
 
 

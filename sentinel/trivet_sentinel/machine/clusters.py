@@ -173,6 +173,10 @@ def _handle_shards(sentinel: Sentinel, cluster: Cluster, link: Link, reply: Repl
             isolation.check(sentinel, _update_group(sentinel, cluster, shard, shard.primary), shard, link)
         elif shard.nodes and _needs_first_group(sentinel, cluster, shard):
             _update_group(sentinel, cluster, shard, shard.nodes[0])
+    for group in groups_of(sentinel, cluster) if any(shard.primary is None for shard in shards) else ():
+        # A successor that has lost its files is not listed, but the former primary still follows its address.
+        if group.primary.role == "slave":
+            _update_primary(sentinel, group, Address(group.primary.primary_host, group.primary.primary_port))
     if sum(last + 1 - first for shard in shards for first, last in shard.slots) == SLOT_COUNT:
         _remove_missing_shards(sentinel, cluster, {_shard_id(sentinel, cluster, shard) for shard in shards})
     if cluster.is_cut_off or any(_is_only_witness(group, link) for group in groups_of(sentinel, cluster)):
@@ -260,7 +264,7 @@ def _update_group(sentinel: Sentinel, cluster: Cluster, shard: Shard, listed: Sh
         node.gossiped_offset = max(node.gossiped_offset, listed_node.offset)
         node.missing_polls = 0
     _remove_missing_replicas(sentinel, group, shard)
-    _update_primary(sentinel, group, listed)
+    _update_primary(sentinel, group, listed.address)
     return group
 
 
@@ -277,9 +281,9 @@ def _remove_missing_replicas(sentinel: Sentinel, group: Group, shard: Shard) -> 
             groups.remove_replica(sentinel, group, replica)
 
 
-def _update_primary(sentinel: Sentinel, group: Group, listed: ShardNode) -> None:
+def _update_primary(sentinel: Sentinel, group: Group, listed: Address) -> None:
     """Switch to the listed primary, if the cluster or an operator has replaced the primary without a sentinel."""
-    node = sentinel.find_node(group, listed.address)
+    node = sentinel.find_node(group, listed)
     if node is None or node is group.primary or not record.may_be_primary(sentinel, group, node):
         return
     if group.failover is not None and group.failover.promoted is not None:
