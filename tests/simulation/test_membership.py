@@ -6,6 +6,7 @@ import pytest
 
 from tests.simulation.operating import KEY, demand, send
 from trivet_deploy.internal.selftest.system import Deployment
+from trivet_node.cluster import messages
 from trivet_wire.addresses import Address
 from trivet_wire.cluster_shards import parse_shards
 from trivet_wire.slots import key_slot
@@ -108,3 +109,24 @@ def test_a_removed_node_redirects_until_it_joins_a_cluster(simulate):
     assert list(removed.state.nodes) == [removed.state.myself.id] != [old_id]
     demand(system, removed, "CLUSTER", "ADDSLOTS", 0)
     assert str(system.call(removed, "GET", KEY)) == "CLUSTERDOWN Hash slot not served"
+
+
+def test_a_new_node_repeats_its_meet_if_the_handshake_of_the_other_side_has_timed_out(simulate):
+    system = simulate(Deployment(shards=1, replicas=0, sentinels=0, mode="async"))
+    (member,) = system.nodes
+    new = system.add_node(system.shards[0])
+    new.start()
+    system.expect(lambda: new.is_ready, "the start")
+    system.world.network.latency_us = 20_000
+    assert system.call(new, "CLUSTER", "MEET", member.address, member.port) == b"OK"
+    assert system.world.run_until(lambda: member.state.myself.id in new.state.nodes, 1000, 0.01)
+    new.pause()
+    system.world.run(3000)
+    assert list(member.state.nodes) == [member.state.myself.id]
+    new.resume()
+    system.expect(lambda: new.state.myself.id in member.state.nodes, "the second MEET")
+    system.world.run(2000)
+    demand(system, member, "CLUSTER", "FORGET", new.state.myself.id)
+    meets = new.state.message_counts.sent[messages.MEET]
+    system.world.run(5000)
+    assert new.state.message_counts.sent[messages.MEET] == meets

@@ -7,6 +7,8 @@ one joins, and the primary then fails, no such gossip comes. So the newcomer int
     vouch    It owes such a node an introduction if the author of the gossip has a link to it, and so counts it as a
              member. A forgotten node still hears gossip, in the answers to its PINGs, but has no such link.
     meet     When the node answers as a node of this shard, it gets MEET, until it has opened a link of its own.
+
+The MEET of CLUSTER MEET is repeated in the same way. Otherwise only one of the two nodes might know the other.
 """
 
 from trivet_node.cluster import messages, sending
@@ -38,7 +40,8 @@ def vouch(state: ClusterState, node: ClusterNode, author: ClusterNode) -> None:
 
 def meet_if_due(state: ClusterState, node: ClusterNode) -> None:
     """Call this when `node` has answered over this node's own link, and so has shown its ID and its shard."""
-    if node.introduction is not Introduction.DUE or not same_shard(node, state.myself) or not node.link_is_up:
+    is_due = node.introduction is Introduction.DUE and same_shard(node, state.myself)
+    if not (is_due or node.introduction is Introduction.MET) or not node.link_is_up:
         return
     if node.met_ms == NEVER or state.now_ms - node.met_ms > handshake_timeout_ms(state):
         node.met_ms = state.now_ms

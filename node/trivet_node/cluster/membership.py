@@ -45,6 +45,8 @@ def start_handshake(state: ClusterState, host: str, port: int, bus_port: int, gr
     node.port = port
     node.bus_port = bus_port
     node.created_ms = state.now_ms
+    if greeting == MEET:
+        node.introduction, node.met_ms = Introduction.MET, state.now_ms
     state.nodes[node.id] = node
     connect(state, node)
 
@@ -72,13 +74,15 @@ def add_gossiped_node(state: ClusterState, record: NodeRecord, sender_host: str)
 
 def attach_link(state: ClusterState, link: Link, sender_id: str, sender: ClusterNode | None) -> None:
     """Note who has opened an incoming link. That node knows this one. `sender` is None while this one does not."""
-    link.sender_id = sender_id
-    if sender is None or link.node is sender:
+    is_attached, link.sender_id = link.node is sender, sender_id
+    if sender is None:
         return
     link.node = sender
     if sender.introduction is Introduction.DUE:
         state.save_change_of(sender)
-    sender.introduction = Introduction.NEEDLESS
+    # The first message after a MEET belongs to a handshake, which can still time out.
+    if is_attached or sender.introduction is not Introduction.MET:
+        sender.introduction = Introduction.NEEDLESS
 
 
 def _attach_earlier_links(state: ClusterState, node: ClusterNode) -> None:

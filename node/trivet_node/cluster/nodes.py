@@ -49,6 +49,8 @@ class Introduction(Enum):
     # It has never connected, but no member has vouched for this node.
     NOT_VOUCHED = auto()
     DUE = auto()
+    # It has got this node's MEET, and its own handshake may not have ended.
+    MET = auto()
 
 
 @final
