@@ -12,6 +12,7 @@ from tests.simulation.checking import check, loaded
 from tests.simulation.operating import KEY, demand, run_until_logged
 from trivet_deploy.histories.operations import Kind, Operation
 from trivet_deploy.internal.selftest.excuses import Reason
+from trivet_deploy.internal.selftest.load import Load
 from trivet_deploy.internal.selftest.load.links import Link
 from trivet_deploy.internal.selftest.load.workloads import WORKLOADS
 from trivet_deploy.internal.selftest.operator import Operator
@@ -352,3 +353,19 @@ def test_a_target_restarts_without_moved_keys_that_a_paused_replica_of_the_sourc
     target.start()
     system.world.run(500)
     assert Reason.KEY_MOVE in check(load)
+
+
+def test_a_cache_restarts_empty_before_the_first_write_to_a_log(simulate):
+    """Its replica has other keys, so the primary gives up its first writes for them."""
+    system = simulate(Deployment(sentinels=0, mode="async", appendfsync="", settings={"save": ""}))
+    primary, replica = system.nodes
+    load = Load(system, ["log"])
+    demand(system, primary, "SET", "other", "kept")
+    system.world.run(100)
+    system.world.cut([primary], [replica])
+    primary.kill()
+    primary.start()
+    system.world.run(100)
+    load.start()
+    system.world.run(500)
+    assert check(load) == {Reason.EMPTY_PRIMARY}

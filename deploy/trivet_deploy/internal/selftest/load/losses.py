@@ -470,7 +470,8 @@ class Losses:
         # A snapshot from before the first write has no keys, but is older data all the same.
         if not is_empty or node.server.replication.history.is_loaded:
             self._forgotten[node] |= lost
-        if is_empty and node.is_primary and (lost or not life.has_files):
+        has_lost_all_keys = node.server.keyspace.size() == 0 < life.server.keyspace.size()
+        if is_empty and node.is_primary and (lost or has_lost_all_keys or not life.has_files):
             self._conditions.note_lost_files(node)
             self._note_empty(node)
         if node.is_primary and saved_ms != math.inf:
