@@ -101,3 +101,29 @@ def test_a_replica_that_was_stopped_knows_that_its_data_is_old(simulate):
     system.heal(without=frozenset([primary]))
     system.world.run(6000)
     assert not replica.is_primary
+
+
+@pytest.mark.parametrize("is_seen", [True, False])
+def test_sentinels_do_not_return_to_a_dead_former_primary_when_a_later_one_loses_its_files(simulate, is_seen):
+    """The cluster lists no node without an address, so the dead one is the shard's only primary there."""
+    system = simulate(Deployment(shards=2, replicas=2, mode="async"))
+    dead, *others = system.shards[0]
+    assert system.call(dead, "SET", "b", "1") == b"OK"
+    system.world.run(100)
+    dead.kill()
+    system.wait_until_whole(without=frozenset([dead]))
+    successor, survivor = sorted(others, key=lambda node: node.is_primary)
+    system.world.run(3000)
+    assert system.call(successor, "CLUSTER", "FAILOVER") == b"OK"
+    system.expect(lambda: not survivor.is_primary, "the handover")
+    system.world.run(3000 if is_seen else 10 * MESSAGES_MS)
+    successor.kill()
+    successor.storage.wipe()
+    successor.start()
+    # The sentinels ask for the shards before they can promote the survivor.
+    system.world.cut([survivor], system.sentinels)
+    system.world.run(2500)
+    system.heal(without=frozenset([dead]))
+    system.expect(lambda: survivor.is_primary, "the failover")
+    system.wait_until_whole(without=frozenset([dead, successor]))
+    assert system.call(survivor, "GET", "b") == b"1"

@@ -18,7 +18,7 @@ import attrs
 from trivet_sentinel.machine import election, groups, isolation, links, record
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.shards import belongs_elsewhere
-from trivet_sentinel.machine.state import Cluster, Group, Link, Node, Sentinel, Settings
+from trivet_sentinel.machine.state import Cluster, Group, Link, Sentinel, Settings
 from trivet_wire.addresses import Address, host_as_heard
 from trivet_wire.cluster_shards import Shard, ShardNode, parse_shards
 from trivet_wire.reply_parsing import as_dict, info_fields
@@ -168,15 +168,16 @@ def _handle_shards(sentinel: Sentinel, cluster: Cluster, link: Link, reply: Repl
     if known and known != cluster.known_addresses:
         cluster.known_addresses = known
         sentinel.save()
+    headless = {_shard_id(sentinel, cluster, each) for each in shards if not each.primary or each.primary.has_failed}
+    for group in groups_of(sentinel, cluster):
+        # A successor that has lost its files is not listed, but the former primary still follows its address.
+        if group.shard_id in headless and group.primary.role == "slave":
+            _update_primary(sentinel, group, Address(group.primary.primary_host, group.primary.primary_port))
     for shard in shards:
         if shard.primary is not None:
             isolation.check(sentinel, _update_group(sentinel, cluster, shard, shard.primary), shard, link)
         elif shard.nodes and _needs_first_group(sentinel, cluster, shard):
             _update_group(sentinel, cluster, shard, shard.nodes[0])
-    for group in groups_of(sentinel, cluster) if any(shard.primary is None for shard in shards) else ():
-        # A successor that has lost its files is not listed, but the former primary still follows its address.
-        if group.primary.role == "slave":
-            _update_primary(sentinel, group, Address(group.primary.primary_host, group.primary.primary_port))
     if sum(last + 1 - first for shard in shards for first, last in shard.slots) == SLOT_COUNT:
         _remove_missing_shards(sentinel, cluster, {_shard_id(sentinel, cluster, shard) for shard in shards})
     if cluster.is_cut_off or any(_is_only_witness(group, link) for group in groups_of(sentinel, cluster)):
@@ -288,6 +289,7 @@ def _update_primary(sentinel: Sentinel, group: Group, listed: Address) -> None:
         return
     if group.failover is not None and group.failover.promoted is not None:
         return
+    has_stepped_down = group.primary.role == "slave" or group.primary.down_since_ms is not None
     if node.down_since_ms is not None and group.primary.role == "slave" and sentinel.follows(group.primary, node):
         # It has failed before it could report its new role. Only as the group's primary can it be replaced.
         groups.switch_primary(sentinel, group, node)
@@ -295,12 +297,9 @@ def _update_primary(sentinel: Sentinel, group: Group, listed: Address) -> None:
         node.info_sent_ms = None
         group.primary.info_sent_ms = None
         sentinel.request_review(group)
-    elif _has_stepped_down(group.primary):
+    elif has_stepped_down and not (node.was_demoted and node.down_since_ms is not None):
+        # A replaced primary that is still down has never reported another role.
         groups.switch_primary(sentinel, group, node)
-
-
-def _has_stepped_down(primary: Node) -> bool:
-    return primary.role == "slave" or primary.down_since_ms is not None
 
 
 def _remove_missing_shards(sentinel: Sentinel, cluster: Cluster, present: set[str]) -> None:
