@@ -369,3 +369,53 @@ def test_a_cache_restarts_empty_before_the_first_write_to_a_log(simulate):
     load.start()
     system.world.run(500)
     assert check(load) == {Reason.EMPTY_PRIMARY}
+
+
+def test_a_successor_restarts_with_some_keys_but_without_a_log_or_a_history(simulate):
+    """That is no empty start, so it need not take the data of the former primary that returns later."""
+    system = simulate(Deployment(mode="async", appendfsync="", settings={"save": "3600 1"}))
+    former, successor = system.nodes
+    # A node without replicas writes a snapshot that names no history.
+    snapshot = system.add_node(system.shards[0])
+    system.shards[0].remove(snapshot)
+    snapshot.lines.clear()
+    snapshot.start()
+    system.expect(lambda: snapshot.is_ready, "the start")
+    for request in (("SET", "other", "old"), ("SAVE",)):
+        demand(system, snapshot, *request)
+    snapshot.kill()
+    load = loaded(system)
+    load.stop()
+    system.world.run(100)
+    demand(system, former, "SAVE")
+    former.kill()
+    system.wait_until_whole(without=frozenset([former]))
+    successor.kill()
+    successor.storage.put("dump.rdb", snapshot.storage.files()["dump.rdb"])
+    successor.start()
+    system.world.run(2000)
+    assert check(load) == {Reason.OLDER_PRIMARY}
+
+
+def test_a_successor_restarts_without_keys_from_a_file_that_ends_after_its_last_point(simulate):
+    """Such a node has older data, and has not lost its files."""
+    system = simulate(Deployment(mode="async", appendfsync="no"))
+    former, successor = system.nodes
+    for request in (("SET", "other", "1"), ("DEL", "other")):
+        system.call(former, *request)
+    system.world.run(10)
+    # The disk has kept both commands, but not the line that names their point.
+    ((name, data),) = [each for each in successor.storage.files().items() if "incr" in each[0]]
+    kept = data[: data.rindex(b"other\r\n") + len(b"other\r\n")]
+    load = loaded(system)
+    load.stop()
+    system.world.run(100)
+    former.kill()
+    system.wait_until_whole(without=frozenset([former]))
+    successor.lose_power()
+    successor.storage.put(name, kept)
+    successor.start()
+    system.world.run(100)
+    assert successor.server.replication.recovery.torn_id
+    system.world.run(2000)
+    assert check(load) == {Reason.OLDER_PRIMARY}

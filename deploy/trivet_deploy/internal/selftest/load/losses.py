@@ -468,7 +468,8 @@ class Losses:
         self._grant(Reason.UNSAVED, node, lost - self._values(*self._system.nodes))
         is_empty = not self._values(node) and not self._system.shape.shards
         # A snapshot from before the first write has no keys, but is older data all the same.
-        if not is_empty or node.server.replication.history.is_loaded:
+        replication = node.server.replication
+        if not is_empty or replication.history.is_loaded or replication.recovery.torn_id or node.server.keyspace.size():
             self._forgotten[node] |= lost
         has_lost_all_keys = node.server.keyspace.size() == 0 < life.server.keyspace.size()
         if is_empty and node.is_primary and (lost or has_lost_all_keys or not life.has_files):
