@@ -9,7 +9,7 @@ import attrs
 import pytest
 
 from tests.simulation.checking import check, loaded
-from tests.simulation.operating import KEY, demand, run_until_logged
+from tests.simulation.operating import KEY, demand, logged_at, run_until_logged
 from trivet_deploy.histories.operations import Kind, Operation
 from trivet_deploy.internal.selftest.excuses import Reason
 from trivet_deploy.internal.selftest.load import Load
@@ -287,21 +287,21 @@ def test_a_replica_that_is_cut_off_together_with_its_primary_need_not_lead(simul
     assert not load.conditions.can_lead(replica)
 
 
-@pytest.mark.parametrize("is_waiting", [True, False])
-def test_any_sentinel_failover_accepts_the_loss_once_the_shard_waits(simulate, is_waiting):
+@pytest.mark.parametrize("awaited", ["To accept the loss", "+sdown master", ""])
+def test_any_sentinel_failover_accepts_the_loss_once_the_primary_is_down(simulate, awaited):
     """`System.note_request()` takes the command for a forced failover only then."""
     system = simulate(Deployment(mode="async"))
     load, (primary, replica), sentinel = loaded(system), system.nodes, system.sentinels[0]
-    if is_waiting:
+    if awaited:
         replica.kill()
         system.world.run(500)
         primary.kill()
         replica.start()
-        run_until_logged(system, sentinel, "To accept the loss")
+        assert system.world.run_until(lambda: logged_at(sentinel, awaited), 10_000, 0.1)
     demand(system, sentinel, "SENTINEL", "FAILOVER", GROUP)
     system.expect(lambda: replica.is_primary, "the failover")
-    assert check(load) == ({Reason.FORCED} if is_waiting else set())
-    assert (replica in system.forced_ms) == is_waiting
+    assert check(load) == ({Reason.FORCED} if awaited else set())
+    assert (replica in system.forced_ms) == bool(awaited)
 
 
 def test_a_primary_restarts_after_a_handover_while_the_sentinels_are_in_tilt_mode(simulate):

@@ -163,8 +163,9 @@ class System:
             self.forced_ms[server] = self.world.now_ms
         elif isinstance(server, SimulatedSentinel) and tuple(request[:2]) == ("SENTINEL", "FAILOVER"):
             group = server.state.groups.get(str(request[2]))
-            # While a shard waits for its primary, the command accepts the loss (E3).
-            hosts = {node.address.host for node in group.nodes()} if group and group.wait else set()
+            # While the primary is down, the command accepts the loss (E3).
+            nodes = group.nodes() if group and group.primary.down_since_ms is not None else []
+            hosts = {node.address.host for node in nodes}
             self.forced_ms |= {node: self.world.now_ms for node in self.nodes if node.address in hosts}
 
     def others(self, *machines: Machine) -> list[Machine]:
