@@ -127,3 +127,16 @@ def test_sentinels_do_not_return_to_a_dead_former_primary_when_a_later_one_loses
     system.expect(lambda: survivor.is_primary, "the failover")
     system.wait_until_whole(without=frozenset([dead, successor]))
     assert system.call(survivor, "GET", "b") == b"1"
+
+
+@pytest.mark.xfail(strict=True, reason="as in Valkey, a promotion drops the stream that CLIENT PAUSE has held back")
+def test_a_replica_that_is_promoted_during_client_pause_keeps_the_writes_that_it_has_received(simulate):
+    system = simulate(Deployment(shards=2, mode="async"))
+    primary, replica = system.shards[0]
+    assert system.call(replica, "CLIENT", "PAUSE", 5000, "WRITE") == b"OK"
+    assert system.call(primary, "SET", "b", "1") == b"OK"
+    system.world.run(500)
+    primary.kill()
+    system.wait_until_whole(without=frozenset([primary]))
+    system.world.run(5000)
+    assert system.call(replica, "GET", "b") == b"1"
