@@ -24,7 +24,6 @@ from typing import Any, Final, TypeVar
 import psutil
 
 from tests.support.programs import require
-from trivet_deploy import network
 from trivet_deploy.calls import replies_from
 from trivet_deploy.errors import require_unix
 from trivet_deploy.network import release_ports, reserve_ports
@@ -32,6 +31,7 @@ from trivet_deploy.servers.backends.backend import ServerSpec
 from trivet_deploy.servers.backends.trivet import NODE_ENTRY, SENTINEL_ENTRY
 from trivet_deploy.servers.supervisor.owner import Child, Supervisor
 from trivet_deploy.servers.supervisor.programs import COMMAND, Program
+from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.connection import ConnectionClosed, ErrorReply, encode_request
 
 HOST: Final = "127.0.0.1"
@@ -42,6 +42,7 @@ STOP_TIMEOUT_S: Final = 10.0
 # `trivet up --port 0` uses those from 14000, and its reservations end with the command.
 _LOWEST_PORT: Final = 10000
 _HIGHEST_PORT: Final = 13990
+_FIRST_OUTGOING_PORT: Final = 32768
 T = TypeVar("T")
 
 # Each reservation is an open file, and select() works only with the first 1024.
@@ -72,10 +73,15 @@ def free_ports(count: int) -> int:
 
 
 def unused_ports(count: int) -> list[int]:
-    """Return free ports in a row that are not reserved, for servers of the test kit, which reserve theirs."""
+    """Return free ports in a row that are not reserved, for servers of the test kit, which reserve theirs.
+
+    They are the bus ports of a reservation, so no other test takes them meanwhile. Their own bus ports lie above
+    those of all other tests, and below the ports of outgoing connections.
+    """
     while True:
-        release_ports([first := network.free_port()])
-        if reserve_ports(ports := range(first, first + count)):
+        first = free_ports(count) + BUS_PORT_OFFSET
+        ports = range(first, first + count)
+        if ports[-1] + BUS_PORT_OFFSET < _FIRST_OUTGOING_PORT and reserve_ports(ports):
             release_ports(ports)
             return list(ports)
 
