@@ -2,7 +2,7 @@
 
 import re
 from enum import StrEnum
-from typing import Any, Final, Self
+from typing import Final
 
 import attrs
 
@@ -118,7 +118,7 @@ class Activity:
     state        the settings that its connections have always had; `last_state` has those of the last one
     """
 
-    work: Work = attrs.field(converter=Work)
+    work: Work
     shard: int | None = None
     database: int = 0
     name: str = ""
@@ -160,8 +160,3 @@ class Activity:
             self.keys.setdefault(key, Rhythm()).beat(now_s)
             if len(self.keys) > _KEYS_MAX:
                 self.keys = None
-
-    @classmethod
-    def from_fields(cls, fields: dict[str, Any]) -> Self:
-        keys = fields.get("keys") and {key: Rhythm(**each) for key, each in fields["keys"].items()}
-        return cls(**{**fields, "rhythm": Rhythm(**fields.get("rhythm", {})), "keys": keys})

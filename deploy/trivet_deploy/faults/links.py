@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import attrs
+import msgspec
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.endpoint import Endpoint
@@ -147,7 +148,7 @@ class Links(LinkFaults):
         self._process.kill()
 
     def _order(self, *order: object) -> Summary:
-        return Summary.from_fields(self._ask(order))
+        return msgspec.convert(self._ask(order), Summary)
 
     def _send(self) -> dict[str, int]:
         message = {

@@ -14,7 +14,7 @@ from bisect import bisect_left
 from collections import Counter, OrderedDict, deque
 from collections.abc import Callable, Sequence
 from enum import Enum, auto
-from typing import Any, Final, Self
+from typing import Final
 
 import attrs
 
@@ -83,10 +83,6 @@ class Summary:
     has_struck: bool = False
     lost_replies: list[str] = attrs.Factory(list)
     refused: int = 0
-
-    @classmethod
-    def from_fields(cls, fields: dict[str, Any]) -> Self:
-        return cls(**{**fields, "activities": [Activity.from_fields(each) for each in fields["activities"]]})
 
 
 @attrs.frozen

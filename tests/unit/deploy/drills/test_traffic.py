@@ -5,6 +5,7 @@ import random
 from xml.etree import ElementTree
 
 import attrs
+import msgspec
 import pytest
 import trio
 
@@ -62,7 +63,7 @@ class Drill:
                 watch.from_server(bytes([byte]))
 
     def summary(self):
-        return Summary.from_fields(json.loads(json.dumps(attrs.asdict(self.traffic.summary()))))
+        return msgspec.convert(json.loads(json.dumps(attrs.asdict(self.traffic.summary()))), Summary)
 
     def fault(self, closes=True):
         self.now_s += 1
