@@ -13,6 +13,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.drills.checkers.availability import Outage, unavailable_s
+from trivet_deploy.drills.checkers.causes import cause_in
 from trivet_deploy.drills.checkers.comparison import Comparison, Loss
 from trivet_deploy.drills.checkers.responses import Responses, UrlResult
 from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Recording, TrafficRecord, Wait
@@ -24,112 +25,8 @@ _STOPPED: Final = (128 + signal.SIGTERM, 128 + signal.SIGKILL)
 REDIRECTIONS: Final = ("MOVED", "ASK")
 _NAMED_MAX: Final = 4
 _NEWS_S: Final = 1.0
-
-# The likely causes by their names in JSON, each with its explanation and its remedy.
-CAUSES: Final = {
-    "exited": (
-        "it ends when a connection breaks or a command fails",
-        "Catch errors of the connection, wait a moment, and try again. If it has run out of work, give it more.",
-    ),
-    "dead-node": (
-        "it still connects to the node that has failed",
-        "After an error, ask the sentinels, or read the slots of a cluster again. For one address, use --endpoint.",
-    ),
-    "old-primary": (
-        "it still writes to the former primary, which is a replica now",
-        "After READONLY, ask the sentinels and connect again. If production has one address, use --endpoint.",
-    ),
-    "ignores-redirect": (
-        "it does not follow the redirection to the new primary",
-        "Use a client for clusters, and let it read the slots again after MOVED.",
-    ),
-    "no-timeout": (
-        "it still waits on a connection that will never answer",
-        "Set a read timeout, and look for the primary after it. Let commands block for less, and subscribers PING.",
-    ),
-    "not-resubscribed": (
-        "it has not subscribed again",
-        "A subscription ends with its connection. Connect again, and subscribe on each new connection.",
-    ),
-    "no-notifications": (
-        "it listens at a node that sends no notifications for its keys",
-        "Set notify-keyspace-events on all nodes (here with --set) or on each connection. Subscribe at each primary.",
-    ),
-    "missing-script": (
-        "it calls a script that the new primary does not have",
-        "After NOSCRIPT, load the script again, or send it with EVAL.",
-    ),
-    "no-login": (
-        "it has not logged in on its new connection",
-        "Give the password to the client as an option, instead of sending AUTH once.",
-    ),
-    "wrong-database": (
-        "it uses another database on its new connection",
-        "Give the database to the client as an option, instead of sending SELECT once.",
-    ),
-    "lost-state": (
-        "its new connection lacks a setting of the old one",
-        "Send commands such as CLIENT TRACKING on each new connection, and empty a local cache after a break.",
-    ),
-    "refused": ("the servers refuse its commands", "Handle the error that they reply, which this report lists."),
-    "gave-up": (
-        "it no longer sends these commands, and the traffic does not show why",
-        "Look in its output for a thread or process that has ended. If this work ends on purpose, use --may-end.",
-    ),
-    "repeated-write": (
-        "it has sent a write again that had already run",
-        "Make the write safe to repeat, for example with a unique ID, or use the proxy or Trivet's client.",
-    ),
-    "lost-job": (
-        "it has popped an element whose reply was lost",
-        "Keep each job on the server until it is done, with BLMOVE or a consumer group, or use the proxy.",
-    ),
-    "no-retry": (
-        "its callers get errors, or wait too long, during the fault",
-        "Give the client a short timeout, and let it retry for longer than a failover takes. Or use --allow-errors.",
-    ),
-    "no-fallback": (
-        "a page that must work without Redis fails with it",
-        "Give the client a short timeout, catch its errors, and serve the page without Redis.",
-    ),
-    "hangs": (
-        "its requests keep waiting while Redis is away",
-        "Give the client timeouts for connecting and for reading, and limit its retries and its queue of commands.",
-    ),
-    "queue": (
-        "its first requests in the outage end in time, but later ones wait longer and longer",
-        "Shorten the client's timeouts, stop asking Redis after an error, or add workers. Or lower --probe-rate.",
-    ),
-    "stuck": (
-        "new requests hang although Redis is back, as when errors have emptied a pool",
-        "Return each connection to its pool after an error, too, and limit the wait for a free one.",
-    ),
-    "redirects": (
-        "a page now redirects, as to the login after an error of Redis has ended the session",
-        "If a session cannot be read, answer with an error and keep the cookie, instead of treating it as empty.",
-    ),
-    "rate-limit": (
-        "the probes exceed the application's rate limit",
-        "Raise the limit for the drill, or lower --probe-rate.",
-    ),
-    "unrelated-errors": (
-        "the application had the same errors before the fault",
-        "Mend them first. If the probes overload the application, lower --probe-rate.",
-    ),
-    "short-load": (
-        "the load has ended before the application could show its recovery",
-        "Let the load run until the drill stops it.",
-    ),
-}
-# Where the usual remedy does not fit, by scenario and cause.
 # A few stalls of the machine cost less than a fifth of the probes.
 _RATE_SHARE: Final = 0.8
-_REMEDIES: Final = {
-    ("endpoint-read-only", "old-primary"): "Close a connection that answers READONLY, or limit the age of connections. "
-    "If your address closes connections at a failover, add --skip endpoint-read-only.",
-    ("kill-seed-node", "dead-node"): "Give the client all nodes, which $REDIS_CLUSTER_NODES lists, and let it read "
-    "the slots again after an error.",
-}
 # These causes rest on silence alone. The first that applies says most: work also falls silent if the work fails that it
 # depends on, and a subscription is not to blame if other work has ended with it, as in a process that has crashed.
 _SILENT: Final = ("gave-up", "not-resubscribed", "no-notifications")
@@ -215,14 +112,14 @@ def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
     wait = traffic.wait if traffic is not None and traffic.expected else None
     missing = Comparison(traffic, wait).missing() if traffic and wait else []
     result, failures, cause = _decide(recording, application, responses, missing, ended_s)
-    explanation, remedy = CAUSES[cause] if cause else (None, None)
+    advice = cause_in(recording.scenario, cause) if cause else None
+    explanation, remedy = (advice.explanation, advice.remedy) if advice else (None, None)
     slower_rate = responses.slower_rate if cause == "rate-limit" else None
     if slower_rate:
         remedy = f"Raise the limit for the drill, or add --probe-rate {slower_rate:g}."
     notes = [f"Note: {each}." for each in responses.unrelated() if each not in failures]
     outage_s = ended_s - (recording.fault_s or ended_s)
     notes += _notes(application, 0.0 if failures or recording.has_budget else outage_s)
-    remedy = _REMEDIES.get((recording.scenario, cause or ""), remedy)
     judgement = Judgement(
         result,
         failures,

@@ -1,8 +1,11 @@
 """All results of one recording."""
 
+from enum import IntEnum, auto
+from typing import Final
+
 import attrs
 
-from trivet_deploy.drills.checkers.application import Judgement, judge
+from trivet_deploy.drills.checkers.application import Judgement, Result, has_failed, judge
 from trivet_deploy.drills.checkers.availability import (
     Failover,
     Latencies,
@@ -11,6 +14,7 @@ from trivet_deploy.drills.checkers.availability import (
     measure_failovers,
     measure_latencies,
 )
+from trivet_deploy.drills.checkers.causes import cause_in
 from trivet_deploy.drills.checkers.consistency import (
     AppendCheck,
     CounterCheck,
@@ -25,9 +29,36 @@ from trivet_deploy.drills.checkers.consistency import (
     stale_reads,
     unreadable_writes,
 )
-from trivet_deploy.drills.recording import DoublePrimary, Recording
+from trivet_deploy.drills.recording import ApplicationRecord, DoublePrimary, Recording
 from trivet_deploy.histories.linearizability import RegisterCheck
 from trivet_deploy.histories.operations import Operation
+
+_SEE_REPORT: Final = "See the report."
+_WITHOUT_VERDICT: Final = {
+    Result.NOT_REACHED: ("no work met the fault", "Keep it busy, or add --probe."),
+    Result.NOT_JUDGED: ("its traffic is not visible", "Add --probe or --check."),
+}
+
+
+class Severity(IntEnum):
+    """How bad a drill is that has not passed. The worst sorts first."""
+
+    EXITED = auto()
+    NOT_RECOVERED = auto()
+    WRONG_DATA = auto()
+    HUNG = auto()
+    ERRORS = auto()
+    NO_VERDICT = auto()
+
+
+@attrs.frozen
+class Headline:
+    """A drill that has not passed, in a few words each. `harm` is the `severity` as text, such as "hung for 10+ s"."""
+
+    severity: Severity
+    harm: str
+    cause: str
+    remedy: str
 
 
 @attrs.frozen
@@ -77,6 +108,22 @@ class Findings:
         return [f"likely cause: {self.application.explanation}", f"remedy: {self.application.remedy}"]
 
     @property
+    def headline(self) -> Headline | None:
+        """Return None if the drill has passed."""
+        judgement, record = self.application, self.recording.application
+        if self.passed:
+            return None
+        if judgement is None or record is None or not self.application_failures:
+            if self.unserved_slots or self.unreadable_writes:
+                return Headline(Severity.NOT_RECOVERED, "not healed", "the servers do not serve all keys", _SEE_REPORT)
+            return Headline(Severity.WRONG_DATA, self.anomalies[0], "the servers, not the application", _SEE_REPORT)
+        severity, harm = _harm(judgement, record)
+        if judgement.cause is not None:
+            cause = cause_in(self.recording.scenario, judgement.cause)
+            return Headline(severity, harm, cause.summary, cause.hint)
+        return Headline(severity, harm, *_WITHOUT_VERDICT.get(judgement.result, (judgement.failures[0], _SEE_REPORT)))
+
+    @property
     def anomalies(self) -> list[str]:
         """Return what the workers have seen that a single server would never show, or that could not be ruled out."""
         found = {
@@ -103,6 +150,23 @@ class Findings:
     def healed(self) -> bool:
         """Return whether writes succeed again after the first fault, and all slots are served."""
         return not self.unserved_slots and bool(self.failovers) and self.failovers[0].recovered_s is not None
+
+
+def _harm(judgement: Judgement, record: ApplicationRecord) -> tuple[Severity, str]:
+    if judgement.result is not Result.FAILED:
+        return Severity.NO_VERDICT, str(judgement.result)
+    run, check, wait = record.run, record.check, record.traffic.wait if record.traffic else None
+    has_exited = run is not None and not run.was_stopped and has_failed(run) and not run.timed_out
+    is_out = judgement.has_recovered is False or any(each.recovery_s is None for each in judgement.urls)
+    failed = sum(bool(each.error) for each in record.probes)
+    harms = [
+        (has_exited or judgement.cause == "exited", Severity.EXITED, "exited"),
+        (is_out, Severity.NOT_RECOVERED, f"not back in {wait.timeout_s:g} s" if wait else "not back"),
+        (check is not None and has_failed(check), Severity.WRONG_DATA, "check failed"),
+        (any(each.hangs for each in judgement.urls), Severity.HUNG, f"hung for {record.probe_timeout_s:g}+ s"),
+        (True, Severity.ERRORS, f"{failed} error{'s' * (failed != 1)}" if failed else "errors"),
+    ]
+    return next((severity, text) for applies, severity, text in harms if applies)
 
 
 def evaluate(recording: Recording) -> Findings:

@@ -90,6 +90,22 @@ def test_a_hang_or_a_lasting_error_fails_and_options_tighten_that(changes, field
     assert findings.passed == (result == "passed") == (verdict(findings) == "passed")
 
 
+def test_headlines_sort_the_worst_failure_first():
+    drills = [
+        drill({5: ERROR}, run=CommandRecord("shop", 1, 6), has_probe_timed_out=True),
+        drill({5: ERROR, 6: HANG}),
+        drill({}, check=CommandRecord("check", 1, 41)),
+        drill({5: HANG, 10: OK}),
+        drill({5: ERROR, 21: OK}, allowed_errors=0),
+        drill({6: LIMITED}),
+    ]
+    headlines = sorted((each.headline for each in reversed(drills)), key=lambda each: each.severity)
+    harms = ["exited", "not back", "check failed", "hung for 10+ s", "160 errors", "not judged"]
+    assert [each.harm for each in headlines] == harms
+    assert (headlines[3].cause, headlines[3].remedy) == ("requests wait for Redis", "Set timeouts, and limit retries.")
+    assert drill({}).headline is None
+
+
 def test_a_rate_limit_gets_a_rate_that_it_permits():
     findings = drill({6: LIMITED})
     assert findings.application_failures == ["the fault has not caused 340 errors of /: HTTP 429"]

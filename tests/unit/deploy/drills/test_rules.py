@@ -9,7 +9,7 @@ from pathlib import Path
 import attrs
 import pytest
 
-from trivet_deploy.drills.checkers.application import CAUSES
+from trivet_deploy.drills.checkers.causes import CAUSES
 from trivet_deploy.drills.checkers.comparison import ENDINGS, EXCUSES, LOSSES, Comparison, is_due, is_refused, is_steady
 from trivet_deploy.drills.recording import TrafficRecord, Wait
 from trivet_deploy.faults.activities import Activity, Rhythm, Work

@@ -1,0 +1,182 @@
+"""The likely causes of an application's failure, by their names in JSON. application.py chooses one."""
+
+from typing import Final
+
+import attrs
+
+
+@attrs.frozen
+class Cause:
+    """`summary` and `hint` say in a few words what `explanation` and `remedy` say in full."""
+
+    summary: str
+    hint: str
+    explanation: str
+    remedy: str
+
+
+CAUSES: Final = {
+    "exited": Cause(
+        "the process ends at an error",
+        "Catch connection errors, and retry.",
+        "it ends when a connection breaks or a command fails",
+        "Catch errors of the connection, wait a moment, and try again. If it has run out of work, give it more.",
+    ),
+    "dead-node": Cause(
+        "keeps calling the dead node",
+        "Look for the primary after an error.",
+        "it still connects to the node that has failed",
+        "After an error, ask the sentinels, or read the slots of a cluster again. For one address, use --endpoint.",
+    ),
+    "old-primary": Cause(
+        "keeps writing to the old primary",
+        "Reconnect after READONLY.",
+        "it still writes to the former primary, which is a replica now",
+        "After READONLY, ask the sentinels and connect again. If production has one address, use --endpoint.",
+    ),
+    "ignores-redirect": Cause(
+        "ignores MOVED",
+        "Use a client for clusters.",
+        "it does not follow the redirection to the new primary",
+        "Use a client for clusters, and let it read the slots again after MOVED.",
+    ),
+    "no-timeout": Cause(
+        "waits on a dead connection",
+        "Set a read timeout; PING in subscribers.",
+        "it still waits on a connection that will never answer",
+        "Set a read timeout, and look for the primary after it. Let commands block for less, and subscribers PING.",
+    ),
+    "not-resubscribed": Cause(
+        "does not subscribe again",
+        "Subscribe on each new connection.",
+        "it has not subscribed again",
+        "A subscription ends with its connection. Connect again, and subscribe on each new connection.",
+    ),
+    "no-notifications": Cause(
+        "gets no keyspace notifications",
+        "Set notify-keyspace-events on all nodes.",
+        "it listens at a node that sends no notifications for its keys",
+        "Set notify-keyspace-events on all nodes (here with --set) or on each connection. Subscribe at each primary.",
+    ),
+    "missing-script": Cause(
+        "does not load its script again",
+        "Load the script after NOSCRIPT.",
+        "it calls a script that the new primary does not have",
+        "After NOSCRIPT, load the script again, or send it with EVAL.",
+    ),
+    "no-login": Cause(
+        "does not log in again",
+        "Give the client the password.",
+        "it has not logged in on its new connection",
+        "Give the password to the client as an option, instead of sending AUTH once.",
+    ),
+    "wrong-database": Cause(
+        "returns to another database",
+        "Give the client the database.",
+        "it uses another database on its new connection",
+        "Give the database to the client as an option, instead of sending SELECT once.",
+    ),
+    "lost-state": Cause(
+        "loses a connection's setting",
+        "Send it on each new connection.",
+        "its new connection lacks a setting of the old one",
+        "Send commands such as CLIENT TRACKING on each new connection, and empty a local cache after a break.",
+    ),
+    "refused": Cause(
+        "its commands are refused",
+        "Handle the error in the report.",
+        "the servers refuse its commands",
+        "Handle the error that they reply, which this report lists.",
+    ),
+    "gave-up": Cause(
+        "stops sending commands",
+        "Look for a thread that has ended.",
+        "it no longer sends these commands, and the traffic does not show why",
+        "Look in its output for a thread or process that has ended. If this work ends on purpose, use --may-end.",
+    ),
+    "repeated-write": Cause(
+        "repeats a write that has run",
+        "Make the write safe to repeat.",
+        "it has sent a write again that had already run",
+        "Make the write safe to repeat, for example with a unique ID, or use the proxy or Trivet's client.",
+    ),
+    "lost-job": Cause(
+        "loses a popped job",
+        "Keep jobs on the server until done.",
+        "it has popped an element whose reply was lost",
+        "Keep each job on the server until it is done, with BLMOVE or a consumer group, or use the proxy.",
+    ),
+    "no-retry": Cause(
+        "passes errors on to callers",
+        "Retry for longer than a failover.",
+        "its callers get errors, or wait too long, during the fault",
+        "Give the client a short timeout, and let it retry for longer than a failover takes. Or use --allow-errors.",
+    ),
+    "no-fallback": Cause(
+        "a page needs Redis",
+        "Serve the page without Redis.",
+        "a page that must work without Redis fails with it",
+        "Give the client a short timeout, catch its errors, and serve the page without Redis.",
+    ),
+    "hangs": Cause(
+        "requests wait for Redis",
+        "Set timeouts, and limit retries.",
+        "its requests keep waiting while Redis is away",
+        "Give the client timeouts for connecting and for reading, and limit its retries and its queue of commands.",
+    ),
+    "queue": Cause(
+        "requests queue up",
+        "Shorten the client's timeouts.",
+        "its first requests in the outage end in time, but later ones wait longer and longer",
+        "Shorten the client's timeouts, stop asking Redis after an error, or add workers. Or lower --probe-rate.",
+    ),
+    "stuck": Cause(
+        "requests hang after the outage",
+        "Return connections to the pool.",
+        "new requests hang although Redis is back, as when errors have emptied a pool",
+        "Return each connection to its pool after an error, too, and limit the wait for a free one.",
+    ),
+    "redirects": Cause(
+        "a page now redirects",
+        "Keep the session after an error.",
+        "a page now redirects, as to the login after an error of Redis has ended the session",
+        "If a session cannot be read, answer with an error and keep the cookie, instead of treating it as empty.",
+    ),
+    "rate-limit": Cause(
+        "the probes hit a rate limit",
+        "Lower --probe-rate.",
+        "the probes exceed the application's rate limit",
+        "Raise the limit for the drill, or lower --probe-rate.",
+    ),
+    "unrelated-errors": Cause(
+        "errors before the fault",
+        "Mend those errors first.",
+        "the application had the same errors before the fault",
+        "Mend them first. If the probes overload the application, lower --probe-rate.",
+    ),
+    "short-load": Cause(
+        "the load ended early",
+        "Let the load run until it is stopped.",
+        "the load has ended before the application could show its recovery",
+        "Let the load run until the drill stops it.",
+    ),
+}
+# Where the usual advice does not fit, by scenario and cause.
+_IN_SCENARIO: Final = {
+    ("endpoint-read-only", "old-primary"): attrs.evolve(
+        CAUSES["old-primary"],
+        hint="Close a connection after READONLY.",
+        remedy="Close a connection that answers READONLY, or limit the age of connections. "
+        "If your address closes connections at a failover, add --skip endpoint-read-only.",
+    ),
+    ("kill-seed-node", "dead-node"): attrs.evolve(
+        CAUSES["dead-node"],
+        hint="Give the client all nodes.",
+        remedy="Give the client all nodes, which $REDIS_CLUSTER_NODES lists, and let it read the slots again after an "
+        "error.",
+    ),
+}
+
+
+def cause_in(scenario: str, name: str) -> Cause:
+    return _IN_SCENARIO.get((scenario, name), CAUSES[name])
