@@ -17,7 +17,7 @@ from trivet_wire.build import build_text
 # The servers have no function, because main() starts them without click.
 _TASKS: dict[str, list[tuple[str, str | None, str]]] = {
     "Try a cluster on this machine": [
-        ("demo", "drill:demo", "Kill a primary of a cluster under load and watch the failover."),
+        ("demo", "demo:demo", "Kill a primary of a cluster under load and watch the failover."),
         ("up", "up:up", "Start a whole cluster, or its processes that have died."),
         ("status", "status:status", "Show the roles and states of a cluster's servers."),
         ("cli", "prompt:prompt", "Open a prompt that follows redirections."),

@@ -78,7 +78,7 @@ def planned(monkeypatch: pytest.MonkeyPatch):
 
     def plan(arguments: str):
         calls = []
-        monkeypatch.setattr("trivet_deploy.cli.drill._results", lambda *call: calls.append(call) or [])
+        monkeypatch.setattr("trivet_deploy.cli.drill.run_drills", lambda *call: calls.append(call) or [])
         # Without a result, nothing has passed.
         assert CliRunner().invoke(drill, arguments).exit_code == 1
         ((drills, kind, _),) = calls

@@ -13,6 +13,7 @@ from click.testing import CliRunner
 
 from tests.support.processes import TRIVET
 from trivet_deploy.cli import drill as command
+from trivet_deploy.cli import drill_runs
 from trivet_deploy.drills.checkers.findings import evaluate
 from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Recording
 from trivet_deploy.errors import LocalServerError
@@ -81,16 +82,14 @@ def test_a_sound_service_passes_outages_of_a_real_length(options, faults, tmp_pa
 
 
 @pytest.mark.parametrize(
-    ("status", "took_s", "options", "runs", "last"),
+    ("status", "runs", "last"),
     [
-        (0, 70, "", 4, "passed"),
-        (1, 50, "", 4, f"application failed: {', '.join(ENDPOINT)}"),
-        (1, 70, "", 3, f"application failed: {', '.join(ENDPOINT[:3])}"),
-        (1, 70, "--outage 30", 4, f"application failed: {', '.join(ENDPOINT)}"),
-        (None, 1, "", 1, "no verdict: 0 of 4 faults have a result"),
+        (0, 4, "passed"),
+        (1, 4, f"application failed: {', '.join(ENDPOINT)}"),
+        (None, 1, "no verdict: 0 of 4 faults have a result"),
     ],
 )
-def test_only_a_drill_that_cannot_pass_ends_early(monkeypatch, *, status, took_s, options, runs, last):
+def test_only_a_drill_without_a_result_ends_early(monkeypatch, status, runs, last):
     started = []
 
     def run(scenario, *_, **__):
@@ -100,9 +99,8 @@ def test_only_a_drill_that_cannot_pass_ends_early(monkeypatch, *, status, took_s
         application = ApplicationRecord(check=CommandRecord("check", status))
         return evaluate(Recording(scenario.name, "test", 1, [(0, 16383)], application=application, has_budget=True))
 
-    monkeypatch.setattr(command, "_try", run)
-    monkeypatch.setattr(command, "time", SimpleNamespace(monotonic=lambda: took_s * len(started)))
-    result = CliRunner().invoke(command.drill, f"--run true {options}")
+    monkeypatch.setattr(drill_runs, "try_drill", run)
+    monkeypatch.setattr(drill_runs, "time", SimpleNamespace(monotonic=lambda: 100 * len(started)))
+    result = CliRunner().invoke(command.drill, "--run true")
     assert (len(started), result.output.splitlines()[-1]) == (runs, last)
     assert result.exit_code == (last != "passed")
-    assert ("Not run: endpoint-read-only" in result.output) == (runs == 3)
