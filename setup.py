@@ -18,7 +18,8 @@ from pathlib import Path
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
 
-# Each group becomes one shared library. Groups compile in parallel. Calls inside a group are plain C calls.
+# Each group becomes one shared library. Groups compile in parallel. Calls inside a group are plain C calls. A module
+# that two groups list belongs to the later one.
 GROUPS = {
     "trivet_commands": ["node/trivet_node/commands/**/*.py"],
     "trivet_core": [
@@ -56,7 +57,12 @@ GROUPS = {
         "node/trivet_node/replication/*.py",
         "node/trivet_node/scripting/*.py",
     ],
-    "trivet_values": ["node/trivet_node/values/*.py", "node/trivet_node/values/json/documents.py"],
+    "trivet_values": [
+        "node/trivet_node/values/*.py",
+        "node/trivet_node/values/json/documents.py",
+        # These loops over bytes take twice as long without -O3.
+        *(f"node/trivet_node/persistence/{name}.py" for name in ("crc64", "lzf", "rdb_sink", "rdb_source")),
+    ],
     "trivet_documents": [
         *(f"node/trivet_node/values/json/{name}.py" for name in ("budget", "edits", "paths", "sizes", "steps")),
         *(f"node/trivet_node/values/json/{name}.py" for name in ("text", "trees")),
@@ -196,8 +202,9 @@ def extensions(is_tuned: bool) -> list[Extension]:
 
     interpreted = files(INTERPRETED)
     libraries: dict[str, set[str]] = defaultdict(set)
-    for name, patterns in GROUPS.items():
-        libraries["trivet_core" if is_tuned and name in JOINING_CORE else name] |= files(patterns) - interpreted
+    for path, name in {path: name for name, patterns in GROUPS.items() for path in files(patterns)}.items():
+        if path not in interpreted:
+            libraries["trivet_core" if is_tuned and name in JOINING_CORE else name].add(path)
     groups = [(sorted(paths), name) for name, paths in libraries.items()]
     modules = [module for group, _ in groups for module in group]
     made = mypycify(["--strict", *modules], opt_level="3", debug_level="0", separate=groups)

@@ -26,6 +26,9 @@ _HASH_SIZE: Final = 1 << 16
 _WORD_BYTES: Final = 8
 # Positions in the table must be lower than this.
 _POSITION_MAX: Final = 1 << 30
+# The compressor keeps the memory of its buffer, so a longer string gets another one.
+_REUSED_MAX_BYTES: Final = 64 * 1024
+_ALL: Final = 1 << 60
 
 
 class LzfError(Exception):
@@ -43,125 +46,80 @@ class Compressor:
     def __init__(self) -> None:
         self._positions: vec[i32] = vec[i32]([0] * _HASH_SIZE)
         self._base: i64 = 1
+        self._out: BytesWriter = BytesWriter()
 
-    def compress(self, data: bytes, limit: i64) -> bytes:
-        """Return the compressed data. Return b"" if it is larger than `limit` bytes, or if `data` has 1 GiB or more."""
-        size: i64 = len(data)
+    def compress(self, data: bytes, limit: i64, start: i64 = 0, stop: i64 = _ALL) -> bytes:
+        """Return data[start:stop] compressed. Return b"" if that exceeds `limit` bytes, or for 1 GiB or more."""
+        stop = min(stop, i64(len(data)))
+        size = stop - start
         if size == 0 or limit <= 0 or size >= _POSITION_MAX:
             return b""
-        if not IS_COMPILED and _least_size(data) > limit:
+        if not IS_COMPILED and _least_size(data[start:stop]) > limit:
             return b""
         if self._base + size >= _POSITION_MAX:
             self._positions = vec[i32]([0] * _HASH_SIZE)
             self._base = 1
-        output = _Output(limit)
-        self._compress(data, size, output)
+        out = self._out if size <= _REUSED_MAX_BYTES else BytesWriter()
+        out.truncate(0)
+        fits = self._compress(data, start, stop, limit, out)
         self._base += size
-        return output.finished()
+        return out.getvalue() if fits else b""
 
-    def _compress(self, data: bytes, size: i64, output: "_Output") -> None:
+    def _compress(self, data: bytes, start: i64, stop: i64, limit: i64, out: BytesWriter) -> bool:
+        """Return whether the output fits. LibLZF gives up a few bytes below the limit, and so must this function."""
         positions = self._positions
-        base = self._base
+        base = self._base - start
         # As in LibLZF, no copy begins at the first byte, or repeats it.
-        at: i64 = 1 if size > 2 else 0
+        at: i64 = start + 1 if stop - start > 2 else start
         # Literal bytes are written before the next copy. So nothing is written for data without any copy.
-        literals: i64 = 0
-        while at < size - 2:
-            # The same as _three(), without a call for each byte.
-            three = i64(read_i32_be(data, at - 1)) & 0xFFFFFF
+        literals = start
+        while at < stop - 2:
+            three = _three(data, at)
             hashed = _hash(three)
             earlier: i64 = i64(positions[hashed]) - base
             positions[hashed] = i32(base + at)
             distance = at - earlier - 1
-            if earlier <= 0 or distance >= _DISTANCE_MAX or _three(data, earlier) != three:
+            # The processor could not predict the first of two comparisons.
+            if (earlier - start - 1) | (_DISTANCE_MAX - 1 - distance) < 0 or _three(data, earlier) != three:
                 at += 1
                 continue
-            length = _common_length(data, earlier, at, min(size - at - 2, _COPY_MAX))
-            if not output.literals(data, literals, at) or not output.copy(distance, length):
-                return
+            length = _common_length(data, earlier, at, min(stop - at - 2, _COPY_MAX))
+            _write_literals(out, data, literals, at)
+            # Three bytes for the copy, and one for the number of the literals behind it.
+            if len(out) + 4 >= limit:
+                return False
+            _write_copy(out, distance, length)
             at += length
             literals = at
-            if at < size - 2:
+            if at < stop - 2:
                 # Store the last two positions of the copy too, as LibLZF does.
                 positions[_hash(_three(data, at - 2))] = i32(base + at - 2)
                 positions[_hash(_three(data, at - 1))] = i32(base + at - 1)
-        if output.literals(data, literals, at) and output.has_room(3):
-            output.literals(data, at, size)
-
-
-@final
-class _Output:
-    """The output of the compressor, up to a size limit."""
-
-    def __init__(self, limit: i64) -> None:
-        self._out: BytesWriter = BytesWriter()
-        self._limit: i64 = limit
-        self._is_full: bool = False
-        # The byte in front of literals is reserved for their number.
-        self._out.append(0)
-        self._written: i64 = 1
-        self._literals: i64 = 0
-
-    def literals(self, data: bytes, start: i64, stop: i64) -> bool:
-        """Write the bytes from `start` to before `stop`. Return False if the limit is reached."""
-        out = self._out
-        if start < stop and self._written + stop - start > self._limit:
-            self._is_full = True
+        # The literals with their control bytes, and three for the last two bytes.
+        waiting = at - literals
+        if len(out) + waiting + waiting // _LITERALS_MAX + 1 + 3 > limit:
             return False
-        while start < stop:
-            count = min(stop - start, _LITERALS_MAX - self._literals)
-            if not self.has_room(count):
-                return False
-            _write_short(out, data, start, count)
-            start += count
-            self._written += count
-            self._literals += count
-            if self._literals == _LITERALS_MAX:
-                out[self._written - _LITERALS_MAX - 1] = _LITERALS_MAX - 1
-                self._literals = 0
-                out.append(0)
-                self._written += 1
+        _write_literals(out, data, literals, stop)
         return True
 
-    def copy(self, distance: i64, length: i64) -> bool:
-        """Write a copy of `length` bytes from `distance` + 1 bytes before. Return False if the limit is reached."""
-        # Three bytes for the copy, and one for the number of the literals behind it.
-        if self._written - (1 if self._literals == 0 else 0) + 4 >= self._limit:
-            self._is_full = True
-            return False
-        self._end_literals()
-        out = self._out
-        length -= 2
-        if length < _LENGTH_CONTINUES:
-            out.append(u8((distance >> 8) + (length << 5)))
-        else:
-            out.append(u8((distance >> 8) + (_LENGTH_CONTINUES << 5)))
-            out.append(u8(length - _LENGTH_CONTINUES))
-        out.append(u8(distance & 0xFF))
-        out.append(0)
-        self._written = len(out)
-        self._literals = 0
-        return True
 
-    def has_room(self, count: i64) -> bool:
-        """Return whether `count` more bytes fit."""
-        if self._written + count > self._limit:
-            self._is_full = True
-        return not self._is_full
+def _write_literals(out: BytesWriter, data: bytes, start: i64, stop: i64) -> None:
+    while start < stop:
+        count = min(stop - start, _LITERALS_MAX)
+        out.append(u8(count - 1))
+        _write_short(out, data, start, count)
+        start += count
 
-    def finished(self) -> bytes:
-        """Return the output; b"" if it exceeds the limit."""
-        if self._is_full:
-            return b""
-        self._end_literals()
-        return self._out.getvalue()
 
-    def _end_literals(self) -> None:
-        """Write the number of literals into the reserved byte. Remove that byte if there are no literals."""
-        if self._literals == 0:
-            self._out.truncate(self._written - 1)
-        else:
-            self._out[self._written - self._literals - 1] = u8(self._literals - 1)
+def _write_copy(out: BytesWriter, distance: i64, length: i64) -> None:
+    """Write a copy of `length` bytes from `distance` + 1 bytes before."""
+    length -= 2
+    if length < _LENGTH_CONTINUES:
+        out.append(u8((distance >> 8) + (length << 5)))
+    else:
+        out.append(u8((distance >> 8) + (_LENGTH_CONTINUES << 5)))
+        out.append(u8(length - _LENGTH_CONTINUES))
+    out.append(u8(distance & 0xFF))
 
 
 def _least_size(data: bytes) -> int:

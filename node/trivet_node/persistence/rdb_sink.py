@@ -122,26 +122,27 @@ class RdbSink:
             elif head >= 0x40:
                 size = ((head & 0x3F) << 8) | i64(data[start + 1])
                 text_start = start + 2
-            text = data[text_start : text_start + size]
-            if self._compress_string(text, data[done:start]):
+            compressed = self._compressed(data, text_start, text_start + size)
+            if compressed:
+                self._out.write(data[done:start])
+                self._write_compressed(compressed, size)
                 done = text_start + size
             index += _MARK_BYTES
         self._out.write(data[done:])
 
-    def _compress_string(self, text: bytes, before: bytes = b"") -> bool:
-        """Write `before` and the compressed string if that saves space. Return whether they were written."""
-        PROGRESS.step_bytes(len(text))
-        if not IS_COMPILED and not self._spend_credit(len(text)):
-            return False
-        compressed = _compressor.compress(text, len(text) - _LEAST_SAVING)
-        if not compressed:
-            return False
-        self._out.write(before)
+    def _compressed(self, data: bytes, start: i64, stop: i64) -> bytes:
+        """Return the compressed form of a part of `data` if that saves space, or else b""."""
+        size = stop - start
+        PROGRESS.step_bytes(size)
+        if not IS_COMPILED and not self._spend_credit(size):
+            return b""
+        return _compressor.compress(data, size - _LEAST_SAVING, start, stop)
+
+    def _write_compressed(self, compressed: bytes, size: i64) -> None:
         self._out.append((ENCODED << 6) | ENCODING_LZF)
         self.length(len(compressed))
-        self.length(len(text))
+        self.length(size)
         self._out.write(compressed)
-        return True
 
     def _spend_credit(self, size: int) -> bool:
         """Return whether an interpreted sink may try to compress a string. After the first that it may not, none."""
@@ -193,7 +194,8 @@ class RdbSink:
                 return
             if self._compress and len(text) > _UNCOMPRESSED_MAX:
                 write_i32_le(self._marks, i32(len(self._out)))
-        elif self._compress and len(text) > _UNCOMPRESSED_MAX and self._compress_string(text):
+        elif self._compress and len(text) > _UNCOMPRESSED_MAX and (compressed := self._compressed(text, 0, len(text))):
+            self._write_compressed(compressed, len(text))
             return
         self.length(len(text))
         self._out.write(text)

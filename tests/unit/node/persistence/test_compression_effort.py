@@ -23,9 +23,9 @@ pytestmark = pytest.mark.interpreted
 def scanned(monkeypatch):
     """The sizes of the strings that the slow loop has got."""
 
-    def counting(self, data, size, output):
-        sizes.append(size)
-        loop(self, data, size, output)
+    def counting(self, data, start, stop, *rest):
+        sizes.append(stop - start)
+        return loop(self, data, start, stop, *rest)
 
     sizes, loop = [], lzf.Compressor._compress
     monkeypatch.setattr(lzf.Compressor, "_compress", counting)
@@ -69,7 +69,7 @@ def test_a_snapshot_compresses_only_its_first_strings(scanned, command, size, in
 
 def test_strings_that_shrink_earn_no_further_compression(monkeypatch):
     sizes = []
-    monkeypatch.setattr(lzf.Compressor, "compress", lambda self, data, limit: sizes.append(len(data)) or b"short")
+    monkeypatch.setattr(lzf.Compressor, "compress", lambda self, data, *_: sizes.append(len(data)) or b"short")
     sink = RdbSink(True)
     for _ in range(1000):
         sink.string(b"x" * 1024)
@@ -86,3 +86,21 @@ def test_no_output_is_below_the_least_size(seed):
             at = rng.randrange(len(text))
             text[at:at] = piece
         assert lzf._least_size(bytes(text)) <= len(compressor.compress(bytes(text), 2 * len(text) + 8))
+
+
+def test_strings_that_do_not_shrink_are_not_copied_again_for_each_later_one():
+    class Frame(bytes):
+        def __getitem__(self, index):
+            part = super().__getitem__(index)
+            copied.append(len(part) if isinstance(index, slice) else 1)
+            return part
+
+    copied, rng, source = [], random.Random(1), RdbSink(True, in_frames=True)
+    for _ in range(500):
+        source.string(rng.randbytes(100))
+    [frame] = source.take_frames()
+    marks, data = frame[8 : 8 + 4 * 500], frame[8 + 4 * 500 :]
+    sink = RdbSink(True)
+    sink.write_marked(marks, Frame(data))
+    assert sink.take() == data
+    assert sum(copied) < 3 * len(data)

@@ -68,3 +68,12 @@ def test_broken_bytes_are_refused_or_decompressed(seed: int) -> None:
             assert len(decompress(bytes(data), len(text))) == len(text)
         except LzfError:
             continue
+
+
+def test_a_part_is_compressed_like_its_copy() -> None:
+    rng, compressor = random.Random(1), Compressor()
+    for _ in range(300):
+        text = bytes(rng.choices(range(rng.choice([1, 2, 8, 256])), k=rng.randrange(130)))
+        before, limit = text[: rng.randrange(9)], rng.randrange(len(text) + 12)
+        part = compressor.compress(before + text + text, limit, len(before), len(before) + len(text))
+        assert part == compressor.compress(text, limit)
