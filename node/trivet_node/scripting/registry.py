@@ -35,6 +35,8 @@ class ScriptRegistry:
     def __init__(self) -> None:
         # By SHA-1 of the text, in hexadecimal digits and lower case.
         self.scripts: dict[bytes, Script] = {}
+        # The same scripts, because EVAL would otherwise spend a quarter of its time on the SHA-1.
+        self._by_text: dict[bytes, Script] = {}
         self._script_bytes: int = 0
         self.shared: SharedScripts = SharedScripts()
         self.libraries: LibrarySet = LibrarySet()
@@ -80,16 +82,18 @@ class ScriptRegistry:
 
         A script that was once added without `is_evictable` stays.
         """
-        sha = hashlib.sha1(text).hexdigest().encode()
-        script = self.scripts.get(sha)
+        script = self._by_text.get(text)
         if script is None:
+            sha = hashlib.sha1(text).hexdigest().encode()
+            # Another text can have the same SHA-1.
+            self.remove(sha)
             flags = script_flags(text)
             try:
                 body = self.script_state(gateway).compile(without_first_line(text))
             except ScriptError as error:
                 raise ScriptError(b"ERR Error compiling script (new function): " + error.text) from None
             script = Script(sha, text, body, flags)
-            self.scripts[sha] = script
+            self.scripts[sha] = self._by_text[text] = script
             self._script_bytes += script.size_bytes
             if is_evictable:
                 script.is_evictable = True
@@ -120,6 +124,7 @@ class ScriptRegistry:
             if script.is_evictable:
                 self._end_evictable(script)
             self._found = None
+            del self._by_text[script.text]
             self._script_bytes -= script.size_bytes
 
     def _end_evictable(self, script: Script) -> None:
@@ -143,6 +148,7 @@ class ScriptRegistry:
         """Delete all scripts and their Lua state. Return the bytes that Lua has freed."""
         freed = self.lua_memory_bytes()[0]
         self.scripts = {}
+        self._by_text = {}
         self._found = None
         self._script_bytes = 0
         self._evictable = {}

@@ -3,6 +3,7 @@
 import hashlib
 import json
 from collections.abc import Iterable
+from shlex import split
 
 import attrs
 
@@ -23,6 +24,11 @@ FULL_CACHE = "full-cache"
 PAGE_COUNT = 20_000
 PAGE = "x" * 1000
 SESSION_COUNT = 20_000
+# It comes as text with each request.
+LIMITER_SCRIPT = (
+    "local count = redis.call('INCR', KEYS[1]) if count == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end "
+    "return count"
+)
 RENEWAL_SCRIPT = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('EXPIRE', KEYS[1], 3600)"
 
 
@@ -146,6 +152,7 @@ _HELD_OUT = (
     ("SISMEMBER", "SISMEMBER pop-set member:__rand_int__", "", "pop-set", MEMBER_COUNT, 16, 200_000),
     ("ZINCRBY", "ZINCRBY zset 2.5 member:__rand_int__", "", "zset", MEMBER_COUNT, 16, 80_000),
     ("ZRANGEBYSCORE 10", "ZRANGEBYSCORE zset __rand_int__ +inf LIMIT 0 10", "", "zset", MEMBER_COUNT, 16, 60_000),
+    ("rate limiter", f'EVAL "{LIMITER_SCRIPT}" 1 rate:__rand_int__ 60000', "", "nothing", KEY_COUNT, 16, 80_000),
     ("renewal script", _RENEW, "", "leases", KEY_COUNT, 16, 80_000),
 )
 
@@ -162,8 +169,8 @@ def held_out_cases(scale: float) -> list[Case]:
 
 def _application_cases(rows: Iterable[tuple[str, str, str, str, int, int, int]], scale: float) -> list[Case]:
     return [
-        Case(label, tuple(words.split()), 50, depth, max(10_000, int(count * scale)), data, range=range_, setup=setup)
-        for label, words, setup, data, range_, depth, count in rows
+        Case(label, tuple(split(text)), 50, depth, max(10_000, int(count * scale)), data, range=range_, setup=setup)
+        for label, text, setup, data, range_, depth, count in rows
     ]
 
 
