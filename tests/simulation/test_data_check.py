@@ -31,6 +31,25 @@ def no_observation(monkeypatch):
     monkeypatch.setattr("trivet_deploy.cli.check._OBSERVATION_MIN_S", 0)
 
 
+@pytest.fixture(params=["digests", pytest.param("reading", marks=pytest.mark.release(but_every=3))])
+def method(request, group):
+    """Without digests, as on Redis, the check reads all keys."""
+    if request.param == "reading":
+        refuse_digests(group)
+    return request.param
+
+
+def refuse_digests(group):
+    for server in group.servers:
+        if not server.is_sentinel:
+            run(server, "ACL SETUSER default -scandigests")
+
+
+def calls(server, command):
+    stats = info_fields(server.call("INFO", "commandstats"))
+    return int(entry_fields(stats.get(f"cmdstat_{command}", "calls=0"))["calls"])
+
+
 def entry(group):
     return group.sentinels[0][1]
 
@@ -55,8 +74,43 @@ def test_split_copies_are_critical_and_keys_stay_text(group):
     assert r'missing on the replica (2 keys: "\x1b[2J[red]\xff\n", "")' in shown
 
 
+@pytest.mark.usefixtures("method")
 def test_each_kind_of_difference_is_named(group):
     verdicts.assert_names_each_difference(group, verdicts.CASES | verdicts.FIELD_CASES | verdicts.JSON_CASES)
+
+
+def test_only_keys_whose_digests_differ_are_read(group, monkeypatch):
+    monkeypatch.setattr(pair, "_DIGESTED_BYTES", 100_000)
+    primary, replica = pair_of(group)
+    fill(primary, 3000)
+    catch_up(primary, replica)
+    tamper(replica, "SET key:7 2; DEL key:2999; SET extra 1")
+    found = Verdict(entry(group), "--data")
+    assert (found.keys, {key for _, key in found.differences}) == (3000, {"key:7", "key:2999", "extra"})
+    assert calls(primary, "type") == 3
+    assert calls(primary, "scandigests") > 10
+
+
+@pytest.mark.parametrize("place", [0, 1], ids=["primary", "replica"])
+def test_if_one_node_lacks_digests_all_keys_are_read(group, place):
+    primary, replica = pair_of(group)
+    fill(primary, 10)
+    catch_up(primary, replica)
+    tamper(replica, "SET key:7 2")
+    run(pair_of(group)[place], "ACL SETUSER default -scandigests")
+    found = Verdict(entry(group), "--data", "--ignore", "users")
+    assert (found.keys, list(found.differences), found.rules) == (10, [(0, "key:7")], {"copies-differ"})
+
+
+def test_a_replica_with_far_more_keys_is_compared_in_small_steps(group, monkeypatch):
+    monkeypatch.setattr(pair, "_DIGESTED_BYTES", 10_000)
+    primary, replica = pair_of(group)
+    fill(primary, 20)
+    catch_up(primary, replica)
+    tamper(replica, "DEL key:3; MSET " + " ".join(f"extra:{number} 1" for number in range(500)))
+    found = Verdict(entry(group), "--data")
+    assert (found.keys, len(found.differences), found.differences[0, "key:3"]) == (20, 501, "missing on the replica")
+    assert calls(replica, "scandigests") > 5
 
 
 @pytest.mark.usefixtures("no_observation")
@@ -105,13 +159,15 @@ def test_what_the_user_may_not_read_is_not_compared(group, permission):
     primary, replica = pair_of(group)
     run(primary, "SET a 1; HSET b a 1")
     for server in (primary, replica):
-        run(server, f"ACL SETUSER default {permission}")
+        run(server, f"ACL SETUSER default {permission}" + " -scandigests" * permission.startswith("-"))
     found = Verdict(entry(group), "--data")
     assert (found.status, found.rules) == (1, {"not-compared"})
     assert "NOPERM" in found.text
 
 
-def test_a_failover_during_the_comparison_is_no_difference(group):
+@pytest.mark.usefixtures("method")
+def test_a_failover_during_the_comparison_is_no_difference(group, monkeypatch):
+    monkeypatch.setattr(pair, "_DIGESTED_BYTES", 20_000)
     primary = pair_of(group)[0]
     fill(primary, 1000)
 
@@ -125,6 +181,7 @@ def test_a_failover_during_the_comparison_is_no_difference(group):
     assert "copies-differ" not in found.rules
 
 
+@pytest.mark.usefixtures("method")
 def test_the_comparison_stops_at_its_limit_and_says_so(group, monkeypatch):
     monkeypatch.setattr(walk, "REPORTED_KEYS_MAX", 20)
     primary, replica = pair_of(group)
@@ -144,8 +201,13 @@ def outpace(group, monkeypatch):
     monkeypatch.setattr(pieces, "STEP_BYTES", 16 * 1024)
     monkeypatch.setattr(pieces, "_GROWTH_MARGIN", 100)
     ask, address, turns = pair.Copy.ask, pair_of(group)[0].address, itertools.count(1)
+    monkeypatch.setattr(pair, "_DIGESTED_BYTES", 32 * 1024)
 
     def check(command, write, exchanges_max):
+        if command != "SCANDIGESTS":
+            # Digests would show at once that these small keys are equal.
+            refuse_digests(group)
+
         async def write_and_ask(copy, requests):
             if copy.address == address and any(request[0] == command for request in requests):
                 turn = next(turns)
@@ -160,12 +222,13 @@ def outpace(group, monkeypatch):
     return check
 
 
-def test_growth_of_a_database_ends_only_its_own_comparison(group, outpace):
+@pytest.mark.parametrize(("command", "exchanges_max"), [("SCAN", 5), ("SCANDIGESTS", 60)])
+def test_growth_of_a_database_ends_only_its_own_comparison(group, outpace, command, exchanges_max):
     primary, replica = pair_of(group)
     run(primary, "SET first 1; SELECT 1; SET calm 1")
     catch_up(primary, replica)
     tamper(replica, "SELECT 1; SET calm 2")
-    found = outpace("SCAN", lambda numbers: [("SELECT", 0), *(("SET", each, 1) for each in numbers)], 5)
+    found = outpace(command, lambda numbers: [("SELECT", 0), *(("SET", each, 1) for each in numbers)], exchanges_max)
     assert (list(found.differences), found.rules) == ([(1, "calm")], {"copies-differ", "not-compared"})
     assert "database 0 grows faster" in found.text
 
@@ -207,7 +270,7 @@ def test_growth_of_a_short_stream_does_not_leave_its_steps_short(group, outpace)
     run(primary, "XADD key 1-1 a b")
     writes = iter([[("XADD", "key", "*", "a", "b")] * 400])
     assert outpace("XINFO", lambda _: next(writes, []), 10).status == 0
-    assert int(entry_fields(info_fields(primary.call("INFO", "commandstats"))["cmdstat_xrange"])["calls"]) < 100
+    assert calls(primary, "xrange") < 100
 
 
 def test_moving_slots_are_no_difference():
@@ -225,6 +288,8 @@ def test_moving_slots_are_no_difference():
             found = Verdict(port, "--data", "--ignore", "open-slots")
         assert (found.text, tags) == ("", [])
         with cluster.slot_half_moved("{a}:1"):
+            assert Verdict(port, "--data").rules == {"open-slots"}
+            refuse_digests(cluster)
             found = Verdict(port, "--data")
         assert (found.rules, list(found.skipped)) == ({"open-slots", "not-compared"}, [(0, "{a}:1")])
 

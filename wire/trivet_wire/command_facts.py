@@ -149,7 +149,7 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
     (
         (), "readonly",
         "dbsize ft._dump ft._list ft.aggregate ft.cursor|del ft.cursor|read ft.hybrid ft.info ft.search ft.tagvals "
-        "keys lolwut randomkey scan ",
+        "keys lolwut randomkey scan scandigests ",
     ),
     (
         (), "write",
@@ -164,10 +164,10 @@ _READS: Final = (
     "georadiusbymember_ro geosearch get getbit getrange hexists hexpiretime hget hgetall hkeys hlen hmget "
     "hpexpiretime hpttl hrandfield hscan hstrlen httl hvals json.arrindex json.arrlen json.debug json.get json.mget "
     "json.objkeys json.objlen json.resp json.strlen json.type keys lcs lindex llen lolwut lpos lrange mget object "
-    "pexpiretime pfcount pttl randomkey scan scard sdiff sdiffcard sinter sintercard sismember smembers smismember "
-    "sort_ro srandmember sscan strlen substr sunion sunioncard touch ttl type xinfo xlen xpending xrange xread "
-    "xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange zrangebylex zrangebyscore "
-    "zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion "
+    "pexpiretime pfcount pttl randomkey scan scandigests scard sdiff sdiffcard sinter sintercard sismember smembers "
+    "smismember sort_ro srandmember sscan strlen substr sunion sunioncard touch ttl type xinfo xlen xpending xrange "
+    "xread xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange zrangebylex "
+    "zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion "
 )
 # fmt: on
 READS: Final = frozenset(_READS.split())

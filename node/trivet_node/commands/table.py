@@ -16,7 +16,7 @@ from trivet_node.commands.json import describing as json_describing
 from trivet_node.commands.json import get as json_get
 from trivet_node.commands.json import scalars as json_scalars
 from trivet_node.commands.json import writing as json_writing
-from trivet_node.commands.keys import databases, dump, expiry, keys, migrate, objects, scan, sort
+from trivet_node.commands.keys import databases, dump, expiry, keys, migrate, objects, scan, scan_digests, sort
 from trivet_node.commands.lists import blocking as list_blocking
 from trivet_node.commands.lists import edits as list_edits
 from trivet_node.commands.lists import lists
@@ -94,6 +94,7 @@ COMMANDS: Final[list[Command]] = [
     *migrate.COMMANDS,
     *objects.COMMANDS,
     *scan.COMMANDS,
+    *scan_digests.COMMANDS,
     *sort.COMMANDS,
     *list_blocking.COMMANDS,
     *list_edits.COMMANDS,

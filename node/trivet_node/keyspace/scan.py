@@ -110,6 +110,55 @@ class KeySearch:
             self.of_other_types += 1
 
 
+@final
+class CodeRange:
+    """Steps through the keys from one cursor to before another, in the order of their codes.
+
+    As in SCAN, the cursor 0 stands for both ends. The table must not change meanwhile.
+    """
+
+    def __init__(self, table: KeyTable, cursor: int, end_cursor: int) -> None:
+        self._table: KeyTable = table
+        # The first code behind those of `_rows`.
+        self._unread: i64 = _code_at(cursor)
+        self._end: i64 = CODE_END if end_cursor == 0 else _code_at(end_cursor)
+        self._segment: Segment = table.segment_at(0)
+        # The remaining rows of the segment, the next one last.
+        self._rows: list[int] = []
+        self._code: i64 = -1
+        # The current key.
+        self.entry: object = b""
+        self.expires_at_ms: i64 = NO_EXPIRY
+
+    def advance(self, should_stop: bool) -> bool:
+        """Go to the next key, or return False. It stops only between codes, because a cursor stands for a code."""
+        while len(self._rows) == 0:
+            if self._unread >= self._end:
+                return False
+            self._segment = segment = self._table.segment_at(self._unread)
+            self._rows = sorted(segment.rows_between(self._unread, self._end), key=segment.code, reverse=True)
+            self._unread = min(segment.end, self._end)
+            PROGRESS.step_items(segment.size)
+        row: i64 = self._rows.pop()
+        code = self._segment.code(row)
+        if should_stop and code != self._code:
+            self._unread, self._rows = code, []
+            return False
+        self._code, self.entry, self.expires_at_ms = code, self._segment.entries[row], self._segment.expires_at_ms(row)
+        return True
+
+    def has_expired(self, now_ms: i64) -> bool:
+        return self.expires_at_ms != NO_EXPIRY and self.expires_at_ms < now_ms
+
+    def cursor(self) -> int:
+        """Return the cursor of the first key that was not read, after advance() has returned False."""
+        return 0 if self._unread >= CODE_END else FIRST_CURSOR + int(self._unread)
+
+
+def _code_at(cursor: int) -> i64:
+    return min(max(0, cursor - FIRST_CURSOR), int(CODE_END))
+
+
 def _lowest_rows(segment: Segment, start: i64, end: i64, count: i64) -> tuple[vec[i64], i64]:
     """Return the rows of the lowest `count` codes from `start` to before `end`, and the code behind them.
 

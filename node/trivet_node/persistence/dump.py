@@ -12,6 +12,8 @@ there.
 import io
 from typing import Final
 
+from mypy_extensions import i64
+
 from trivet_node.persistence.crc64 import crc64
 from trivet_node.persistence.rdb_format import (
     DONE,
@@ -42,10 +44,15 @@ def dump_value(value: object, limits: EncodingLimits, compress: bool, short_back
     """Return the payload of a value. `compress` is the setting `rdbcompression`."""
     sink = RdbSink(compress)
     sink.short_back_lengths = short_back_lengths
+    return sink.take_payload(format_version(write_value(sink, value, limits)))
+
+
+def write_value(sink: RdbSink, value: object, limits: EncodingLimits) -> i64:
+    """Write the RDB type of a value and all of the value. Return that type."""
     rdb_type = rdb_type_of(value)
     sink.byte(rdb_type)
     _write(sink, value, limits)
-    return sink.take_payload(format_version(rdb_type))
+    return rdb_type
 
 
 def dump_libraries(codes: list[bytes], compress: bool) -> bytes:

@@ -1,8 +1,9 @@
 """`trivet cluster check --data`: compares the data of each replica with its primary's, while clients write.
 
-It sends only ordinary commands, so it also works on Redis, Valkey and older releases, and without DEBUG.
+Where both nodes have SCANDIGESTS, that command finds most keys equal. The other keys are read with ordinary commands,
+so the comparison also works on Redis, Valkey and older releases, and without DEBUG.
 
 walk            goes through all replicas, databases and keys
 pieces          divides a value into pieces that are quick to read
-pair            decides whether a piece is equal on a primary and its replica
+pair            decides whether a key or a piece is equal on a primary and its replica
 """

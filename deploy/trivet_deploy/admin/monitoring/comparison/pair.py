@@ -12,6 +12,8 @@ has reached that position of the replication stream, reads the replica, and then
 - A long list takes many steps. If its length or its first element changes between two of them, the reading is torn, and
   ends there. Otherwise each round would read a busy list to its end three times, in vain.
 
+Digests of whole keys are read in the same three steps. They can only show that a key is equal.
+
 Expiry is the one change that is not in the stream at once: each node hides a key or field by its own clock.
 """
 
@@ -42,6 +44,8 @@ _REST_FACTOR: Final = 9
 _TICK_S: Final = 0.1
 # While writers wait anyway, a long list must be read before the pause ends.
 _PAUSED_STEP_BYTES: Final = 64 * STEP_BYTES
+# A node needs about a millisecond for the digests of so much memory.
+_DIGESTED_BYTES: Final = 1024 * 1024
 _POLL_S: Final = 0.002
 _POSITION: Final = ("INFO", "replication")
 # The replies of PEXPIRETIME and HPEXPIRETIME that are no times.
@@ -118,6 +122,15 @@ class _Reading:
     time_ms: int = 0
 
 
+@attrs.frozen
+class Sifted:
+    """A range of keys up to `cursor`. The primary has `keys` of them, and the digests leave `unsettled` open."""
+
+    cursor: bytes
+    keys: int
+    unsettled: list[bytes]
+
+
 class Copy:
     """One node of a pair. Its methods raise Interrupted if it fails, or leaves its role or its replication stream."""
 
@@ -155,6 +168,17 @@ class Copy:
             if trio.current_time() > started_s + PATIENCE_S:
                 raise Interrupted(f"{self.address} has not caught up with its primary within {PATIENCE_S:g} s")
             await trio.sleep(_POLL_S * (1 + 10 * (trio.current_time() - started_s)))
+
+    async def has_digests(self) -> bool:
+        """Return whether the node knows SCANDIGESTS, and allows it."""
+        (reply,) = await self.ask([("SCANDIGESTS", 0, 0, 1)])
+        return not isinstance(reply, ErrorReply)
+
+    async def digests(self, start: bytes, end: bytes, limit_bytes: int) -> tuple[bytes, dict[bytes, int | None], int]:
+        """Return the cursor at which the node has stopped, the digests up to there, and the position in the stream."""
+        reply, position = await self.ask([("SCANDIGESTS", start, end, limit_bytes), _POSITION])
+        cursor, keys, digests = self._accepted(reply)
+        return cursor, dict(zip(keys, digests, strict=True)), self._offset_in(position)
 
     async def read(self, pieces: Sequence[Piece], step_bytes: int = STEP_BYTES) -> _Reading:
         reading = _Reading({piece: _Content() for piece in pieces})
@@ -281,6 +305,17 @@ class Pair:
         self._pause_max_ms = pause_max_ms
         self._next_pause_s = trio.current_time()
         self._reason_of_unsettled = "the data changed during each attempt"
+
+    async def sift(self, start: bytes) -> Sifted:
+        """Compare the digests of the keys from a cursor on. Raises Interrupted."""
+        end, first, offset = await self.primary.digests(start, b"0", _DIGESTED_BYTES)
+        await self.replica.reach(offset)
+        # The same keys can need more memory on the replica. If it has far more keys, the range ends where it stops.
+        cursor, copy, _ = await self.replica.digests(start, end, 2 * _DIGESTED_BYTES)
+        _, second, _ = await self.primary.digests(start, cursor, 2 * _DIGESTED_BYTES)
+        unsettled = [key for key, one in first.items() if one is None or not one == copy.get(key) == second.get(key)]
+        keys = len(first if cursor == end else second)
+        return Sifted(cursor, keys, [*unsettled, *sorted(copy.keys() - first.keys())])
 
     async def compare(self, pieces: Sequence[Piece]) -> list[Mismatch | Unreadable]:
         """Return a verdict for each piece that is not known to be equal. Raises Interrupted."""

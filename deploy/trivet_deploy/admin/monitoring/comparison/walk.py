@@ -98,10 +98,27 @@ class _Walk:
     async def _compare_database(self, database: int) -> None:
         primary, replica = self._copies
         primary.database = replica.database = database
-        if not (await self._scan(primary) and await self._scan(replica)):
+        if await primary.has_digests() and await replica.has_digests():
+            is_complete = await self._sift()
+        else:
+            is_complete = await self._scan(primary) and await self._scan(replica)
+        if not is_complete:
             reason = f"database {database} grows faster than it can be compared"
             self._result.obstacle = "; ".join(filter(None, (self._result.obstacle, reason)))
         await self._follow_moving_keys()
+
+    async def _sift(self) -> bool:
+        """Compare the keys of both nodes, but read only those whose digests leave a doubt. Return whether it ended."""
+        counts = [(await _key_counts(copy)).get(copy.database, 0) for copy in self._copies]
+        scan = Scan(max(counts))
+        while not (scan.is_complete or scan.is_outpaced):
+            found = await self._pair.sift(scan.cursor)
+            scan.advance(found.cursor, found.keys)
+            for first in range(0, len(found.unsettled), _KEYS_PER_STEP):
+                await self._compare_keys(found.unsettled[first : first + _KEYS_PER_STEP])
+            self._result.keys += found.keys
+            self._advance(found.keys)
+        return scan.is_complete
 
     async def _scan(self, copy: Copy) -> bool:
         """Compare the keys of the primary, or those that only the replica has. Return whether these were all."""
