@@ -330,6 +330,7 @@ def benchmarks(run: Run) -> None:
     run.step("hit rates", *bench, "--hit-rates")
     run.step("growth", *bench, "--growth", *peers)
     run.step("delays", *bench, "--delays", "--rounds=1", *peers)
+    run.step("work on all data", *bench, "--all-data", *(peer for peer in peers if "valkey" in peer))
     run.step("synchronous replication", *bench, "--sync", "--rounds=3")
     run.step("receipts", *bench, "--receipts")
     run.step("the history of the append-only file", *bench, "--history", "--quick", "--rounds=45")

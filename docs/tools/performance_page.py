@@ -136,6 +136,21 @@ def delays(results: Results) -> str:
     return table(("duration / longest wait, in ms", *servers.values()), rows)
 
 
+def all_data(results: Results) -> str:
+    result = results.newest(lambda result: "all_data" in result)
+    peers = _peers(result)
+    rows = (
+        (
+            row["work"],
+            f"{row['node_cpu_s']:.2f}",
+            f"{row['reference']} of {peers[row['peer']]}: {row['peer_cpu_s']:.2f}",
+            f"{row['ratio']:.1f}",
+        )
+        for row in result["all_data"]
+    )
+    return table(("work", "CPU seconds", "compared with", "ratio"), rows)
+
+
 def _number(value: float) -> str:
     """Return two significant digits, or all before the point."""
     return f"{value:,.0f}" if value >= 9.95 else f"{value:#.2g}"
@@ -210,7 +225,8 @@ def documents(results: Results) -> str:
 
 def main(folder: Path) -> None:
     results, text = Results(folder), PAGE.read_text()
-    for make in (leading, libraries, documents, memory, delays, synchronous, large, clients, outages, embedded):
+    of_nodes = (leading, libraries, documents, memory, all_data, delays, synchronous, large)
+    for make in (*of_nodes, clients, outages, embedded):
         try:
             rows = make(results)
         except NoResult:

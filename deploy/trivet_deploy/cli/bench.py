@@ -17,7 +17,7 @@ import click
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
-from trivet_deploy.internal.bench import overwrites, proxy_crowd
+from trivet_deploy.internal.bench import all_data, overwrites, proxy_crowd
 from trivet_deploy.internal.bench.cases import (
     FULL_CACHE,
     Case,
@@ -96,6 +96,9 @@ class _Program:
 @click.option("--silence", is_flag=True, help="Measure how long each command on a million members delays sentinels.")
 @click.option("--peaks", is_flag=True, help="Measure the peak memory when a write repeats, is replicated and loaded.")
 @click.option("--delays", is_flag=True, help="Compare how long large requests and snapshots delay other clients.")
+@click.option(
+    "--all-data", "of_all_data", is_flag=True, help="Compare saves and loads, and time the tools on all data."
+)
 @click.option("--sync", is_flag=True, help="Compare synchronous replication with asynchronous, and with WAIT on peers.")
 @click.option("--receipts", is_flag=True, help="Measure the speed of sessions, and the memory of abandoned ones.")
 @click.option("--history", is_flag=True, help="Compare writes with and without the history of the append-only file.")
@@ -156,6 +159,7 @@ def bench(
     silence: bool = False,
     peaks: bool = False,
     delays: bool = False,
+    of_all_data: bool = False,
     receipts: bool = False,
     history: bool = False,
     large: bool = False,
@@ -198,6 +202,7 @@ def bench(
                 _bench_silence: silence,
                 _bench_peaks: peaks,
                 _bench_delays: delays,
+                _bench_all_data: of_all_data,
                 _bench_replication: sync,
                 _bench_receipts: receipts,
                 _bench_history: history,
@@ -345,6 +350,12 @@ def _bench_delays(options: Options, programs: list[_Program], console: Console) 
         delays = [delay for work in tracked for delay in measure_delays(work, count, commands, options.rounds)]
     console.print(delay_table(delays, f"{_title(programs)}, {count} keys or arguments"))
     return {"delays": [attrs.asdict(delay) for delay in delays]}
+
+
+def _bench_all_data(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    commands = {program.name: program.command for program in programs}
+    keys = all_data.QUICK_KEYS if options.quick else all_data.KEYS
+    return all_data.bench_all_data(commands, keys, options.rounds, console)
 
 
 def _groups(cases: Sequence[Case], key: Callable[[Case], object]) -> list[list[Case]]:

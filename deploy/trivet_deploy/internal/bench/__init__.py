@@ -15,6 +15,7 @@ is the ratio to the fastest peer: the median of all rounds, with the smallest an
     proxy         `trivet proxy` beside HAProxy      documents     JSON and search
     hit_rates     compares eviction                  errors        the error of a measurement
     libraries     the work of real libraries         sandbox       the functions of scripts
+    all_data      saves, loads, backups, restores and comparisons
     proxy_crowd   a failover of a proxy with TLS and many blocked clients
     outages       client libraries while a primary is dead, paused or restarted
     training      the work from which a tuned build gets its profile

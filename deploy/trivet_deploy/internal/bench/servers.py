@@ -209,12 +209,12 @@ def _has_applied(replica: Server, offset: int) -> bool:
     return info["master_link_status"] == "up" and int(info["slave_repl_offset"]) >= offset
 
 
-def wait_for(condition: Callable[[], bool], what: str) -> None:
+def wait_for(condition: Callable[[], bool], what: str, pause_s: float = 0.02) -> None:
     deadline = time.monotonic() + _WAIT_TIMEOUT_S
     while not condition():
         if time.monotonic() > deadline:
             raise BenchError(f"timeout after {_WAIT_TIMEOUT_S:.0f} s of waiting for {what}")
-        time.sleep(0.02)
+        time.sleep(pause_s)
 
 
 def require_compiled(server: Server) -> None:
