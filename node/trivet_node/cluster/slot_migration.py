@@ -5,7 +5,7 @@ target keeps the keys in `Import.staged` until it claims the slots. docs/specifi
 States and their names are those of Valkey 9.
 """
 
-from typing import Final, final
+from typing import Final, Protocol, final
 
 from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.cluster import confirmation, slot_ledger
@@ -71,6 +71,16 @@ class Migration:
         return self.state in _OVER
 
 
+class FileInParts(Protocol):
+    """A file of keys that is loaded while it arrives: PartLoader of persistence/slot_migration.py."""
+
+    def add(self, part: bytes, is_last: bool) -> None: ...
+
+    def unstored_bytes(self) -> int: ...
+
+    def unfinished_value(self) -> object: ...
+
+
 @final
 class Import:
     """The target's side of a migration. On a replica of the target, `client` is None."""
@@ -84,8 +94,8 @@ class Import:
         # Runs the source's commands on `staged`. They are in the form for replicas, and have passed its limits.
         self.writer: Client = Client(0, staged.database(0), "", "", int(staged.now_ms))
         self.writer.flags = PRIMARY
-        # The first parts of an incomplete file of keys.
-        self.parts: list[bytes] = []
+        # Loads the file of keys whose first parts have arrived.
+        self.loader: FileInParts | None = None
         # Why the target has refused keys. Its replicas lack those, so it must refuse all further ones, and the claim.
         self.refusal: bytes = b""
         # The replicas of the target have the keys when they have acknowledged this offset.

@@ -19,7 +19,9 @@ from trivet_node.keyspace.listener import KeyspaceListener
 from trivet_node.keyspace.memory import NO_LIMIT, SLACK_BYTES, MemoryUse
 from trivet_node.keyspace.segments import Segment
 from trivet_node.values.buckets import Page
+from trivet_node.values.stream_groups import Group
 from trivet_node.values.types import part_lists
+from trivet_node.values.value import Value
 
 # The largest number of elements in a part of a large value.
 _PART_ELEMENTS: Final = 256
@@ -114,6 +116,11 @@ class LazyFree(KeyspaceListener):
         if self._discard_parts_of(value, size_bytes, _MANY_PARTS):
             self._pending_values += 1
             self._enforce_limit()
+
+    def discard_unstored(self, value: object) -> None:
+        """Take a value that was no part of the data, such as one that is half loaded. It may be None."""
+        if isinstance(value, Value):
+            self._add_beside_data(_Batch(value.part_lists(), value.memory_bytes()))
 
     def discard_parts(self, lists: list[list[object]], size_bytes: i64) -> None:
         """Take lists of any objects, to free the objects later."""
@@ -227,9 +234,9 @@ class LazyFree(KeyspaceListener):
         self._batch_bytes -= size
         if batch.has_arguments:
             return 1
-        if isinstance(item, Page):
+        if isinstance(item, (Page, Group)):
             self._push(_Batch(item.part_lists(), size))
-            return 0
+            return 1
         self.freed_total += 1
         if isinstance(item, LargeEntry):
             self._discard_parts_of(item.value, size, 2)

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from trivet_node.persistence.value_format import ELEMENTS_PER_COMMAND, in_groups
+from trivet_node.values.progress import sort_in_runs, with_progress
 from trivet_node.values.stream_groups import UNKNOWN_READ, Consumer, Pending
 from trivet_node.values.stream_ids import LARGEST_ID, SMALLEST_ID, id_text
 from trivet_node.values.streams import EntryCursor, Stream
@@ -16,12 +17,14 @@ _ENTRIES_ADDED_MAX: Final = 2**63 - 1
 def stream_commands(key: bytes, stream: Stream) -> Iterator[list[bytes]]:
     """Yield the commands that create a stream."""
     # XCLAIM ignores deleted entries. So those that are still pending are added, claimed and deleted again.
-    pending = {entry_id for _, group in stream.groups_by_name() for entry_id in group.pending.keys()}  # noqa: SIM118
-    deleted = sorted([entry_id for entry_id in pending if not stream.has(entry_id)])
+    missing: set[int] = set()
+    for group in with_progress(stream.groups.values()):
+        missing.update([entry_id for entry_id in with_progress(group.pending.keys()) if not stream.has(entry_id)])
+    deleted = sort_in_runs(list(missing))
     if len(stream) == 0 and not deleted:
         # This creates the key without an entry.
         yield [b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"]
-    for entry_id, contents in heapq.merge(_entries(stream), [(each, [b"x", b"y"]) for each in deleted]):
+    for entry_id, contents in heapq.merge(_entries(stream), [(each, [b"x", b"y"]) for each in with_progress(deleted)]):
         yield [b"XADD", key, id_text(entry_id), *contents]
     for name, group in stream.groups_by_name():
         last_id = id_text(group.last_id)
@@ -31,9 +34,8 @@ def stream_commands(key: bytes, stream: Stream) -> Iterator[list[bytes]]:
     if deleted:
         # Entries before the first one are trimmed: XSETID cannot set the ID that XDEL records back to 0-0.
         first_id = stream.edge_id(first=True, includes_deleted=False) if len(stream) != 0 else LARGEST_ID
-        yield from in_groups(
-            [b"XDEL", key], iter([[id_text(each) for each in deleted if each > first_id]]), ELEMENTS_PER_COMMAND
-        )
+        later = [id_text(each) for each in with_progress(deleted) if each > first_id]
+        yield from in_groups([b"XDEL", key], iter([later]), ELEMENTS_PER_COMMAND)
         yield [b"XTRIM", key, b"MAXLEN", b"%d" % len(stream)]
     added = min(stream.entries_added, _ENTRIES_ADDED_MAX)
     counters = [b"ENTRIESADDED", b"%d" % added, b"MAXDELETEDID", id_text(stream.max_deleted_id)]

@@ -10,13 +10,16 @@ that do not expire have 0 there and come last. (Redis 7.4: rdb.c, RDB_TYPE_HASH_
 Valkey 9: RDB_TYPE_HASH_2.)
 """
 
-from typing import Final
+from collections.abc import Iterator
+from itertools import repeat
+from typing import Final, final
 
 from mypy_extensions import i64
 
 from trivet_node.persistence.rdb_format import DONE
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
+from trivet_node.persistence.value_format import Loader, Step, write_buckets, write_text
 from trivet_node.values import listpack
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.encoding_limits import EncodingLimits
@@ -41,7 +44,7 @@ def expiring_hash_rdb_type(value: ExpiringHash) -> i64:
 
 
 def write_expiring(sink: RdbSink, value: ExpiringHash, part: i64) -> i64:
-    """Write a hash from bucket `part` on. Return the next part, or DONE."""
+    """Write a hash from `part` on. Return the next part, or DONE."""
     first_ms = value.expiry_times.first_ms()
     buckets = value.hash.buckets
     if part == 0:
@@ -51,26 +54,12 @@ def write_expiring(sink: RdbSink, value: ExpiringHash, part: i64) -> i64:
         return DONE
     if part == 0:
         sink.length(len(value.hash))
-    if buckets is None:
-        _write_fields(sink, value, value.hash.pairs(), first_ms)
-        return DONE
-    while part < buckets.bucket_count():
-        pairs: list[bytes] = []
-        buckets.collect(part, pairs, True)
-        _write_fields(sink, value, pairs, first_ms)
-        part += 1
-        if sink.is_full():
-            return part
+    if buckets is not None:
+        return write_buckets(sink, buckets, part, True, value.expiry_times)
+    pairs = value.hash.pairs()
+    for position in range(len(pairs)):
+        write_text(sink, pairs, position, value.expiry_times)
     return DONE
-
-
-def _write_fields(sink: RdbSink, value: ExpiringHash, pairs: list[bytes], first_ms: int) -> None:
-    for index in range(0, len(pairs), 2):
-        field, text = pairs[index], pairs[index + 1]
-        expires_at_ms = value.expiry_times.get(field)
-        sink.length(0 if expires_at_ms == NO_EXPIRY else expires_at_ms - first_ms + 1)
-        sink.string(field)
-        sink.string(text)
 
 
 def _triplets(value: ExpiringHash) -> bytes:
@@ -86,24 +75,32 @@ def _triplets(value: ExpiringHash) -> bytes:
 
 def read_expiring(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Hash | ExpiringHash:
     """Read a hash. Return a plain Hash if no field expires."""
-    first_ms = 0 if rdb_type == HASH_VALKEY else source.integer(8)
-    if first_ms > _EXPIRY_MAX_MS:
-        raise source.error("the first expiry time of a hash is too late")
+    if rdb_type != HASH_LISTPACK_EX:
+        loader = FieldLoader(rdb_type, source, limits)
+        loader.run()
+        return loader.result()
+    _first_expiry_ms(source)
     expiry_times: dict[bytes, int] = {}
-    if rdb_type == HASH_LISTPACK_EX:
-        hashed = _read_triplets(source, limits, expiry_times)
-    elif rdb_type == HASH_VALKEY:
-        hashed = _read_fields_of_valkey(source, limits, expiry_times)
-    else:
-        hashed = _read_fields(source, limits, first_ms, expiry_times)
+    hashed = _read_triplets(source, limits, expiry_times)
     if not expiry_times:
         return hashed
     created = ExpiringHash(hashed)
     for field, expires_at_ms in expiry_times.items():
-        if expires_at_ms > _EXPIRY_MAX_MS:
-            raise source.error("an expiry time of a field is too late")
-        created.expiry_times.put(field, expires_at_ms)
+        _put_expiry(created, field, expires_at_ms, source)
     return created
+
+
+def _first_expiry_ms(source: RdbSource) -> int:
+    first_ms = source.integer(8)
+    if first_ms > _EXPIRY_MAX_MS:
+        raise source.error("the first expiry time of a hash is too late")
+    return first_ms
+
+
+def _put_expiry(created: ExpiringHash, field: bytes, expires_at_ms: int, source: RdbSource) -> None:
+    if expires_at_ms > _EXPIRY_MAX_MS:
+        raise source.error("an expiry time of a field is too late")
+    created.expiry_times.put(field, expires_at_ms)
 
 
 def _read_triplets(source: RdbSource, limits: EncodingLimits, expiry_times: dict[bytes, int]) -> Hash:
@@ -126,30 +123,45 @@ def _read_triplets(source: RdbSource, limits: EncodingLimits, expiry_times: dict
     return hashed
 
 
-def _read_fields(source: RdbSource, limits: EncodingLimits, first_ms: int, expiry_times: dict[bytes, int]) -> Hash:
-    hashed = Hash()
-    left = source.length()
-    if left > limits.hash_max_listpack_entries:
-        hashed.buckets = Buckets()
-    while left > 0:
-        time = source.length()
-        field = source.string()
-        if not hashed.put(field, source.string(), limits):
-            raise source.error("a hash has a field twice")
-        if time != 0:
-            expiry_times[field] = first_ms + time - 1
-        left -= 1
-    return hashed
+@final
+class FieldLoader(Loader):
+    """Reads a hash of separate fields. They have expiry times if the RDB type is HASH_METADATA or HASH_VALKEY."""
 
+    def __init__(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> None:
+        super().__init__(source, limits)
+        self._rdb_type: int = rdb_type
+        self._first_ms: int = 0
+        self._created: ExpiringHash = ExpiringHash(Hash())
+        self.value = self._created
 
-def _read_fields_of_valkey(source: RdbSource, limits: EncodingLimits, expiry_times: dict[bytes, int]) -> Hash:
-    hashed = Hash()
-    for _ in range(source.length()):
+    def result(self) -> Hash | ExpiringHash:
+        """Return the hash, which may be empty. It is a plain Hash if no field expires."""
+        if len(self._created.expiry_times) != 0:
+            return self._created
+        return self._created.hash
+
+    def steps(self) -> Iterator[Step]:
+        yield self._read_head
+        yield from repeat(self._read_field, self.count)
+        self.value = self.result() if self.count != 0 else None
+
+    def _read_head(self) -> None:
+        if self._rdb_type == HASH_METADATA:
+            self._first_ms = _first_expiry_ms(self.source)
+        self.read_count()
+        if self.count > self.limits.hash_max_listpack_entries:
+            self._created.hash.buckets = Buckets()
+
+    def _read_field(self) -> None:
+        source = self.source
+        offset = source.length() if self._rdb_type == HASH_METADATA else 0
+        expires_at_ms = self._first_ms + offset - 1 if offset != 0 else NO_EXPIRY
         field = source.string()
-        if not hashed.put(field, source.string(), limits):
-            raise source.error("a hash has a field twice")
-        expires_at_ms = source.integer(8, signed=True)
-        if expires_at_ms >= 0:
+        text = source.string()
+        if self._rdb_type == HASH_VALKEY:
             # Valkey accepts later times than the formats that this node writes.
-            expiry_times[field] = min(expires_at_ms, FIELD_EXPIRY_MAX_MS)
-    return hashed
+            expires_at_ms = min(source.integer(8, signed=True), FIELD_EXPIRY_MAX_MS)
+        if not self._created.hash.put(field, text, self.limits):
+            raise source.error("a hash has a field twice")
+        if expires_at_ms >= 0:
+            _put_expiry(self._created, field, expires_at_ms, source)

@@ -16,6 +16,7 @@ from trivet_node.persistence.rdb_hash_expiry import (
     HASH_LISTPACK_EX,
     HASH_METADATA,
     HASH_VALKEY,
+    FieldLoader,
     expiring_hash_rdb_type,
     read_expiring,
     write_expiring,
@@ -23,7 +24,14 @@ from trivet_node.persistence.rdb_hash_expiry import (
 from trivet_node.persistence.rdb_hash_templates import PACKED_WITH_NAMES, SEPARATE_WITH_NAMES, read_with_names
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
-from trivet_node.persistence.value_format import ELEMENTS_PER_COMMAND, ValueFormat, bucket_texts, in_groups
+from trivet_node.persistence.value_format import (
+    ELEMENTS_PER_COMMAND,
+    Loader,
+    ValueFormat,
+    bucket_texts,
+    in_groups,
+    write_buckets,
+)
 from trivet_node.persistence.ziplist import MalformedPack
 from trivet_node.persistence.zipmap import zipmap_texts
 from trivet_node.values import listpack
@@ -32,6 +40,7 @@ from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.hashes import Hash, from_listpack, from_pairs
+from trivet_node.values.progress import PROGRESS
 
 HASH: Final = 4
 HASH_ZIPMAP: Final = 9
@@ -52,7 +61,7 @@ class HashFormat(ValueFormat[Hash | ExpiringHash]):
         return HASH_LISTPACK if value.buckets is None and not listpack.has_disputed(value.pack) else HASH
 
     def write(self, sink: RdbSink, value: Hash | ExpiringHash, part: i64, limits: EncodingLimits) -> i64:
-        """Write a hash from bucket `part` on."""
+        """Write a hash from `part` on."""
         if isinstance(value, ExpiringHash):
             return write_expiring(sink, value, part)
         if self.rdb_type(value) == HASH_LISTPACK:
@@ -65,29 +74,26 @@ class HashFormat(ValueFormat[Hash | ExpiringHash]):
             for text in value.pairs():
                 sink.string(text)
             return DONE
-        while part < buckets.bucket_count():
-            pairs: list[bytes] = []
-            buckets.collect(part, pairs, True)
-            for text in pairs:
-                sink.string(text)
-            part += 1
-            if sink.is_full():
-                return part
-        return DONE
+        return write_buckets(sink, buckets, part, True, None)
 
     def read(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Hash | ExpiringHash | None:
         value = _read_hash(rdb_type, source, limits)
         return value if len(value) > 0 else None
+
+    def loader(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Loader | None:
+        return FieldLoader(rdb_type, source, limits) if rdb_type in (HASH, HASH_METADATA, HASH_VALKEY) else None
 
     def commands(self, key: bytes, value: Hash | ExpiringHash) -> Iterator[list[bytes]]:
         hashed = value if isinstance(value, Hash) else value.hash
         parts = iter([hashed.pairs()]) if hashed.buckets is None else bucket_texts(hashed.buckets, True)
         yield from in_groups([b"HMSET", key], parts, 2 * ELEMENTS_PER_COMMAND)
         if isinstance(value, ExpiringHash):
-            for field in hashed.fields():
-                expires_at_ms = value.expiry_times.get(field)
-                if expires_at_ms != NO_EXPIRY:
-                    yield [b"HPEXPIREAT", key, b"%d" % expires_at_ms, b"FIELDS", b"1", field]
+            for fields in iter([hashed.fields()]) if hashed.buckets is None else bucket_texts(hashed.buckets, False):
+                PROGRESS.step()
+                for field in fields:
+                    expires_at_ms = value.expiry_times.get(field)
+                    if expires_at_ms != NO_EXPIRY:
+                        yield [b"HPEXPIREAT", key, b"%d" % expires_at_ms, b"FIELDS", b"1", field]
 
 
 def _read_hash(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Hash | ExpiringHash:

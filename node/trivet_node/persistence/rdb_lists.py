@@ -12,7 +12,7 @@ from mypy_extensions import i64
 from trivet_node.persistence.rdb_format import DONE
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
-from trivet_node.persistence.value_format import ELEMENTS_PER_COMMAND, ValueFormat
+from trivet_node.persistence.value_format import ELEMENTS_PER_COMMAND, Loader, Step, ValueFormat
 from trivet_node.values import listpack
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.list_nodes import Node
@@ -57,6 +57,9 @@ class ListFormat(ValueFormat[List]):
         value = _read_list(rdb_type, source, limits)
         return value if len(value) > 0 else None
 
+    def loader(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Loader | None:
+        return _ListLoader(source, limits) if rdb_type == LIST_QUICKLIST_2 else None
+
     def commands(self, key: bytes, value: List) -> Iterator[list[bytes]]:
         for start in range(0, len(value), ELEMENTS_PER_COMMAND):
             yield [b"RPUSH", key, *value.values(start, min(start + ELEMENTS_PER_COMMAND, len(value)))]
@@ -85,7 +88,11 @@ def _read_list(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> List
         return from_values(source.ziplist(), limit)
     length = source.length()
     if rdb_type == LIST_QUICKLIST_2:
-        return from_nodes(_nodes(source, length))
+        nodes: list[Node] = []
+        while length > 0:
+            _read_node(source, nodes)
+            length -= 1
+        return from_nodes(nodes)
     values: list[bytes] = []
     while length > 0:
         if rdb_type == LIST:
@@ -96,19 +103,29 @@ def _read_list(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> List
     return from_values(values, limit)
 
 
-def _nodes(source: RdbSource, length: int) -> list[Node]:
-    """Read `length` nodes. Skip empty ones, which old versions of Redis wrote."""
-    nodes: list[Node] = []
-    while length > 0:
-        container = source.length()
-        if container == _PLAIN:
-            nodes.append(Node(source.string(), 1, True))
-        elif container == _PACKED:
-            pack = source.listpack()
-            count = listpack.count(pack)
-            if count > 0:
-                nodes.append(Node(pack, count, False))
-        else:
-            raise source.error(f"a list has a node of the unknown kind {container}")
-        length -= 1
-    return nodes
+def _read_node(source: RdbSource, nodes: list[Node]) -> None:
+    """Read a node, and append it. Skip an empty one, which old versions of Redis wrote."""
+    container = source.length()
+    if container == _PLAIN:
+        nodes.append(Node(source.string(), 1, True))
+    elif container == _PACKED:
+        pack = source.listpack()
+        count = listpack.count(pack)
+        if count > 0:
+            nodes.append(Node(pack, count, False))
+    else:
+        raise source.error(f"a list has a node of the unknown kind {container}")
+
+
+@final
+class _ListLoader(Loader):
+    def __init__(self, source: RdbSource, limits: EncodingLimits) -> None:
+        super().__init__(source, limits)
+        self._nodes: list[Node] = []
+
+    def steps(self) -> Iterator[Step]:
+        yield from self.counted(self._read_node)
+        self.value = from_nodes(self._nodes) if self._nodes else None
+
+    def _read_node(self) -> None:
+        _read_node(self.source, self._nodes)

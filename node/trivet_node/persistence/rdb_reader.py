@@ -1,6 +1,7 @@
 """Reads an RDB file into a keyspace, some keys at a time.
 
     step(keys)     loads some keys; returns False at the end of the file
+    small_step()   the same for a file that arrives in parts: it loads at most a small part of a large value
     read_records() the same for tools: it returns the keys, and does not store them
     aux_fields     the aux fields read so far
     libraries      the function libraries read so far; the caller must compile them
@@ -11,7 +12,7 @@ raises RdbError with its byte offset. The caller must then discard the keyspace.
 (Redis 7.0: rdb.c rdbLoadRio.)
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final, final
 
 from mypy_extensions import i64
@@ -52,7 +53,7 @@ from trivet_node.persistence.rdb_hash_templates import (
 )
 from trivet_node.persistence.rdb_modules import skip_auxiliary_data
 from trivet_node.persistence.rdb_source import RdbSource
-from trivet_node.persistence.rdb_types import is_readable, read_value
+from trivet_node.persistence.rdb_types import is_readable, loader_of, read_value
 from trivet_node.persistence.rdb_unsupported import (
     LOWEST_OPCODE,
     OPCODE_KEY_METADATA,
@@ -61,6 +62,7 @@ from trivet_node.persistence.rdb_unsupported import (
     unknown_opcode,
     unsupported_type,
 )
+from trivet_node.persistence.value_format import Loader, Step
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.progress import PROGRESS
@@ -120,6 +122,13 @@ class RdbReader:
         # Only for read_records().
         self._records: list[Record] | None = None
         self._database_index: int = 0
+        # Only for small_step(): what loads the present value, its key and offset, and its remaining steps.
+        self.loader: Loader | None = None
+        self._uses_loaders: bool = False
+        self._loaded_key: bytes = b""
+        self._loaded_begin: int = 0
+        self._steps: Iterator[Step] = iter(())
+        self._step: Step | None = None
 
     def step(self, keys: int) -> bool:
         """Load about `keys` more keys. Return False at the end of the file, after the checksum is verified."""
@@ -132,6 +141,29 @@ class RdbReader:
             raise judged_by_version(error, self._version) from None
         self._check_end()
         return False
+
+    def small_step(self) -> bool:
+        """Like step(1), but read only a small part of a large value.
+
+        If the source raises Incomplete, this can be repeated from the offset that the source had before.
+        """
+        loader = self.loader
+        if self._version == 0:
+            self._uses_loaders = True
+            self._read_header()
+            return True
+        if loader is None:
+            return self.step(1)
+        step = self._step
+        if step is not None:
+            PROGRESS.step()
+            step()
+        self._step = next(self._steps, None)
+        if self._step is None:
+            self.loader = None
+            self._end_key(self._loaded_key, loader.value, self._loaded_begin)
+            self._keyspace.replica_expiries.clear()
+        return True
 
     def _read_keys(self, keys: int) -> bool:
         """Return False after the opcode for the end."""
@@ -255,6 +287,11 @@ class RdbReader:
             rdb_type += VALKEY_TYPE
         has_reference = rdb_type in (PACKED_REFERENCE, SEPARATE_REFERENCE)
         key = self.source.string() if has_reference or rdb_type < FIRST_OWN_TYPE_OF_VALKEY else self._key(rdb_type)
+        loader = loader_of(rdb_type, self.source, self._limits) if self._uses_loaders else None
+        if loader is not None:
+            self.loader, self._steps = loader, loader.steps()
+            self._loaded_key, self._loaded_begin = key, begin
+            return
         value: object
         try:
             if has_reference:
@@ -264,6 +301,9 @@ class RdbReader:
         except RdbError as error:
             reason = f"key {_quoted(key)}: {error.reason}"
             raise RdbError(error.offset, reason, error.is_unsupported) from None
+        self._end_key(key, value, begin)
+
+    def _end_key(self, key: bytes, value: object, begin: int) -> None:
         expires_at_ms = self._expires_at_ms
         if value is None:
             self.empty_keys_skipped += 1

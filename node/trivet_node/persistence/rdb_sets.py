@@ -1,6 +1,7 @@
 """Sets in RDB files: an intset, a listpack, or separate members. (Redis 7.0: rdb.c, RDB_TYPE_SET and others.)"""
 
 from collections.abc import Iterator
+from itertools import repeat
 from typing import Final, final
 
 from mypy_extensions import i64
@@ -8,7 +9,15 @@ from mypy_extensions import i64
 from trivet_node.persistence.rdb_format import DONE
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
-from trivet_node.persistence.value_format import ELEMENTS_PER_COMMAND, ValueFormat, bucket_texts, in_groups
+from trivet_node.persistence.value_format import (
+    ELEMENTS_PER_COMMAND,
+    Loader,
+    Step,
+    ValueFormat,
+    bucket_texts,
+    in_groups,
+    write_buckets,
+)
 from trivet_node.values import intset, listpack
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.sets import Set, from_intset, from_members
@@ -31,7 +40,7 @@ class SetFormat(ValueFormat[Set]):
         return SET_INTSET if value.is_intset else SET
 
     def write(self, sink: RdbSink, value: Set, part: i64, limits: EncodingLimits) -> i64:
-        """Write a set from bucket `part` on."""
+        """Write a set from `part` on."""
         if value.is_intset:
             sink.string(value.pack)
             return DONE
@@ -42,19 +51,14 @@ class SetFormat(ValueFormat[Set]):
             for member in value.members():
                 sink.string(member)
             return DONE
-        while part < buckets.bucket_count():
-            members: list[bytes] = []
-            buckets.collect(part, members, False)
-            for member in members:
-                sink.string(member)
-            part += 1
-            if sink.is_full():
-                return part
-        return DONE
+        return write_buckets(sink, buckets, part, False, None)
 
     def read(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Set | None:
         value = _read_set(rdb_type, source, limits)
         return value if len(value) > 0 else None
+
+    def loader(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Loader | None:
+        return _SetLoader(source, limits) if rdb_type == SET else None
 
     def commands(self, key: bytes, value: Set) -> Iterator[list[bytes]]:
         parts = iter([value.members()]) if value.buckets is None else bucket_texts(value.buckets, False)
@@ -94,3 +98,20 @@ def _read_set(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Set:
 def _add(created: Set, member: bytes, source: RdbSource, most: i64) -> None:
     if not created.add(member, most):
         raise source.error(_TWICE)
+
+
+@final
+class _SetLoader(Loader):
+    def __init__(self, source: RdbSource, limits: EncodingLimits) -> None:
+        super().__init__(source, limits)
+        self._set: Set = Set()
+
+    def steps(self) -> Iterator[Step]:
+        yield self.read_count
+        if self.count > self.limits.set_max_intset_entries:
+            self._set.leave_intset()
+        self.value = self._set if self.count != 0 else None
+        yield from repeat(self._read_member, self.count)
+
+    def _read_member(self) -> None:
+        _add(self._set, self.source.string(), self.source, self.limits.set_max_intset_entries)

@@ -66,6 +66,8 @@ class RdbSink:
         self.short_back_lengths: bool = False
         # The nodes of a list that is partly written.
         self.list_nodes: list[Node] = []
+        # How far the format of another value has come, if the number of a part cannot say that.
+        self.unfinished: object = None
         self._in_frames: bool = in_frames
         self._marks: BytesWriter = BytesWriter()
         self._frames: list[bytes] = []

@@ -34,6 +34,10 @@ PIECE_BYTES: Final = 256 * 1024
 _LENGTH_MAX: Final = 2**62
 
 
+class Incomplete(Exception):
+    """The bytes that a source needs have not arrived yet. See RdbSource.refill()."""
+
+
 @final
 class RdbSource:
     """An input buffer. `read(count)` returns up to `count` bytes, and none at the end. `start` comes before them."""
@@ -49,6 +53,18 @@ class RdbSource:
         self.json_limit_bytes: int = UNLIMITED
         # Not every server can read these bytes: see back_lengths.py.
         self.has_disputed: bool = False
+        # After Incomplete, at least this many further bytes are needed.
+        self.missing_bytes: int = 0
+
+    def refill(self, offset: int, parts: list[bytes]) -> None:
+        """Go back to a file offset since the last call, and add further bytes. Such a source has no checksum.
+
+        Its `read` raises Incomplete. The caller then repeats what it was doing, when more bytes have arrived.
+        """
+        self._piece = b"".join([self._piece[offset - self._piece_offset :], *parts])
+        self._piece_offset = offset
+        self._position = 0
+        self.missing_bytes = 0
 
     def offset(self) -> int:
         """Return the file offset of the next byte."""
@@ -104,6 +120,21 @@ class RdbSource:
         if size > _LENGTH_MAX:
             raise RdbError(begin, f"a length of {size}")
         return self.take(size)
+
+    def string_or_length(self) -> bytes | int:
+        """Like string(), but return only the length of a long string that is not compressed. take_some() reads it."""
+        begin = self.offset()
+        first = self.byte()
+        if first >> 6 == ENCODED:
+            return self._encoded(first & 0x3F, begin)
+        size = self._length(first, begin)
+        return size if size > PIECE_BYTES else self.take(size)
+
+    def take_some(self, most: int) -> bytes:
+        """Return from one to `most` further bytes."""
+        if self._position >= len(self._piece):
+            self._next_piece()
+        return self.take(min(most, PIECE_BYTES, len(self._piece) - int(self._position)))
 
     def integer(self, size: int, *, signed: bool = False) -> int:
         """Return the next `size` bytes as a little-endian integer."""
@@ -164,6 +195,7 @@ class RdbSource:
         missing = count
         while missing > 0:
             if self._position >= len(self._piece):
+                self.missing_bytes = missing
                 self._next_piece()
             part = self._piece[self._position : self._position + missing]
             self._position += len(part)
@@ -174,9 +206,10 @@ class RdbSource:
     def _next_piece(self) -> None:
         """Read the next piece, after the end of the current one."""
         PROGRESS.report()
+        piece = self._read(PIECE_BYTES)
         self._piece_crc = crc64(self._piece, self._piece_crc)
         self._piece_offset += len(self._piece)
-        self._piece = self._read(PIECE_BYTES)
+        self._piece = piece
         self._position = 0
         if not self._piece:
             raise RdbError(self._piece_offset, END_OF_FILE)

@@ -10,7 +10,8 @@ Other IDs are encoded as two lengths. Fields in brackets exist since Redis 7.0; 
 """
 
 from collections.abc import Iterator
-from typing import Final, final
+from itertools import repeat
+from typing import Final, cast, final
 
 from mypy_extensions import i64
 
@@ -19,9 +20,11 @@ from trivet_node.persistence.rdb_format import DONE
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
 from trivet_node.persistence.rdb_unsupported import unsupported
-from trivet_node.persistence.value_format import ValueFormat
+from trivet_node.persistence.value_format import Loader, Step, ValueFormat
 from trivet_node.values import listpack
 from trivet_node.values.encoding_limits import EncodingLimits
+from trivet_node.values.id_map import CHUNK_KEYS
+from trivet_node.values.progress import PROGRESS, sort_with_pauses
 from trivet_node.values.stream_groups import Consumer, Group, Pending
 from trivet_node.values.stream_ids import (
     HALF_MAX,
@@ -49,6 +52,9 @@ _TIME_BYTES: Final = 8
 # About how many pending entries are written without a pause.
 _ENTRIES_PER_STEP: Final = 1000
 
+# The name of a group, that of a consumer or None, and a part for _write_group_part() or _write_consumer_part().
+_Place = tuple[bytes, bytes | None, int]
+
 
 @final
 class StreamFormat(ValueFormat[Stream]):
@@ -61,19 +67,21 @@ class StreamFormat(ValueFormat[Stream]):
     def write(self, sink: RdbSink, value: Stream, part: i64, limits: EncodingLimits) -> i64:
         """Write a stream from `part` on.
 
-        The first parts are the chunks of its nodes. The next has the counters. Those of _write_groups() follow.
+        The first parts are its nodes: CHUNK_KEYS for each chunk, even if it has fewer. The next begins with the
+        counters. The last part repeats until the groups are written.
         """
         nodes = value.closed_nodes()
         if part == 0:
             sink.length(nodes.size)
-        count: i64 = len(nodes.chunks)
+        count: i64 = len(nodes.chunks) * CHUNK_KEYS
         while part < count:
-            chunk = nodes.chunks[part]
-            for node_id, pack in zip(chunk.keys, chunk.values, strict=True):
-                assert isinstance(pack, bytes)
-                sink.string(id_bytes(node_id))
-                sink.string(listpack.with_back_lengths(pack, short=True) if sink.short_back_lengths else pack)
-            part += 1
+            chunk = nodes.chunks[part // CHUNK_KEYS]
+            position = part % CHUNK_KEYS
+            pack = chunk.values[position]
+            assert isinstance(pack, bytes)
+            sink.string(id_bytes(chunk.keys[position]))
+            sink.string(listpack.with_back_lengths(pack, short=True) if sink.short_back_lengths else pack)
+            part += 1 if position + 1 < len(chunk.keys) else CHUNK_KEYS - position
             if sink.is_full():
                 return part
         if part == count:
@@ -82,11 +90,19 @@ class StreamFormat(ValueFormat[Stream]):
                 _write_id(sink, entry_id)
             sink.number(value.entries_added & HALF_MAX)
             sink.length(len(value.groups))
-            part += 1
-        return _write_groups(sink, value, part, count + 1)
+            if not value.groups:
+                return DONE
+            walk = _Walk(value)
+            sink.unfinished = (walk, _places(walk))
+        return DONE if _write_groups(sink, value) else count + 1
 
     def read(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Stream | None:
-        return _read_stream(rdb_type, source)
+        reader = _StreamReader(rdb_type, source, limits)
+        reader.run()
+        return reader.stream
+
+    def loader(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Loader | None:
+        return _StreamReader(rdb_type, source, limits)
 
     def commands(self, key: bytes, value: Stream) -> Iterator[list[bytes]]:
         return stream_commands(key, value)
@@ -100,31 +116,50 @@ def depends_on_reader(value: object) -> bool:
     return any(isinstance(pack, bytes) and listpack.has_disputed(pack) for pack in packs)
 
 
-def _write_groups(sink: RdbSink, value: Stream, part: i64, begin: i64) -> i64:
-    """Write the groups from `part` on. `begin` is their first part. Return the next part, or DONE.
+@final
+class _Walk:
+    """The stream whose groups are being written. Between two parts, a copy can replace it."""
 
-    A group, and then each of its consumers, has one part for its fields and one for each chunk of its pending entries.
-    """
+    def __init__(self, stream: Stream) -> None:
+        self.stream: Stream = stream
+
+
+def _places(walk: _Walk) -> Iterator[_Place | None]:
+    """Yield the parts of all groups and consumers in the order of the file. None asks for a pause."""
+    for name in sort_with_pauses(list(walk.stream.groups)):
+        if name is None:
+            yield None
+            continue
+        for part in range(1 + len(walk.stream.groups[name].pending.chunks)):
+            yield name, None, part
+        for consumer in sort_with_pauses(list(walk.stream.groups[name].consumers)):
+            if consumer is None:
+                yield None
+                continue
+            for part in range(1 + len(walk.stream.groups[name].consumers[consumer].pending.chunks)):
+                yield name, consumer, part
+
+
+def _write_groups(sink: RdbSink, value: Stream) -> bool:
+    """Write further parts of the groups. Return whether all are written."""
+    walk, places = cast("tuple[_Walk, Iterator[_Place | None]]", sink.unfinished)
+    walk.stream = value
     written: i64 = 0
-    for name, group in value.groups_by_name():
-        end = begin + 1 + len(group.pending.chunks)
-        while part < end:
-            written += _write_group_part(sink, name, group, part - begin)
-            part += 1
-            if part == end:
+    for place in places:
+        if place is None:
+            return False
+        name, consumer, part = place
+        group = value.groups[name]
+        if consumer is not None:
+            written += _write_consumer_part(sink, group.consumers[consumer], part)
+        else:
+            written += _write_group_part(sink, name, group, part)
+            if part == len(group.pending.chunks):
                 sink.length(len(group.consumers))
-            if written >= _ENTRIES_PER_STEP:
-                return part
-        begin = end
-        for consumer in group.consumers_by_name():
-            end = begin + 1 + len(consumer.pending.chunks)
-            while part < end:
-                written += _write_consumer_part(sink, consumer, part - begin)
-                part += 1
-                if written >= _ENTRIES_PER_STEP:
-                    return part
-            begin = end
-    return DONE
+        if written >= _ENTRIES_PER_STEP or sink.is_full():
+            return False
+    sink.unfinished = None
+    return True
 
 
 def _write_group_part(sink: RdbSink, name: bytes, group: Group, part: i64) -> i64:
@@ -163,46 +198,43 @@ def _write_id(sink: RdbSink, entry_id: int) -> None:
     sink.number(sequence_of(entry_id))
 
 
-def _read_stream(rdb_type: int, source: RdbSource) -> Stream:
-    return _StreamReader(rdb_type, source).read()
-
-
 @final
-class _StreamReader:
+class _StreamReader(Loader):
     """Reads one stream. It checks that the IDs are in order, and that each node counts its entries right."""
 
-    def __init__(self, rdb_type: int, source: RdbSource) -> None:
+    def __init__(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> None:
+        super().__init__(source, limits)
+        self.stream: Stream = Stream()
+        self.value = self.stream
         self._is_old: bool = rdb_type == STREAM
         self._has_active_times: bool = rdb_type >= STREAM_3
         self._has_producers: bool = rdb_type >= STREAM_4
         self._has_released_entries: bool = rdb_type >= STREAM_5
-        self._source: RdbSource = source
-        self._stream: Stream = Stream()
         # The ID of the last entry read that is not deleted; -1 before the first one.
         self._last_id: int = -1
+        # The group and the consumer that were read last, and how many pending entries of that group have a consumer.
+        self._group: Group | None = None
+        self._consumer: Consumer | None = None
+        self._owned: int = 0
 
-    def read(self) -> Stream:
-        source = self._source
-        stream = self._stream
-        left = source.length()
-        while left > 0:
-            self._read_node()
-            left -= 1
-        self._read_counters()
-        left = source.length()
-        while left > 0:
-            name = source.string()
-            if name in stream.groups:
-                raise source.error("a stream has a group twice")
-            stream.add_group(name, self._group())
-            left -= 1
+    def steps(self) -> Iterator[Step]:
+        yield from self.counted(self._read_node)
+        yield self._read_counters
+        yield self.read_count
+        for read_group in repeat(self._read_group, self.count):
+            yield read_group
+            yield from self.counted(self._read_pending)
+            yield self.read_count
+            for read_consumer in repeat(self._read_consumer, self.count):
+                yield read_consumer
+                yield from self.counted(self._read_owned)
+            yield self._end_group
         if self._has_producers:
-            self._read_producers()
-        return stream
+            yield self._read_producers
 
     def _read_producers(self) -> None:
         """Skip the two limits and the two counters of XADD IDMP. Between them are the producers with their IDs."""
-        source = self._source
+        source = self.source
         source.number()
         source.number()
         for _ in range(source.length()):
@@ -213,7 +245,7 @@ class _StreamReader:
         source.number()
 
     def _read_node(self) -> None:
-        source = self._source
+        source = self.source
         key = source.string()
         pack = source.listpack()
         if len(key) != ID_BYTES or not is_valid_node(pack):
@@ -230,6 +262,7 @@ class _StreamReader:
         live = 0
         deleted = 0
         while more:
+            PROGRESS.step()
             entry_id = make_id(walk.milliseconds, walk.sequence)
             # XSETID can go back behind deleted entries, so these need not be in order.
             if walk.is_deleted():
@@ -243,11 +276,11 @@ class _StreamReader:
         self._last_id = max(self._last_id, node_id)
         if live_count(pack) != live or deleted_count(pack) != deleted:
             raise source.error("a node of a stream counts its entries wrong")
-        self._stream.add_node(key, pack)
+        self.stream.add_node(key, pack)
 
     def _read_counters(self) -> None:
-        source = self._source
-        stream = self._stream
+        source = self.source
+        stream = self.stream
         stream.length = source.number()
         last_id = self._id()
         stream.set_last_id(last_id)
@@ -262,56 +295,52 @@ class _StreamReader:
             stream.max_deleted_id = self._id()
             stream.entries_added = source.number()
 
-    def _group(self) -> Group:
-        source = self._source
+    def _read_group(self) -> None:
+        name = self.source.string()
+        if name in self.stream.groups:
+            raise self.source.error("a stream has a group twice")
         last_id = self._id()
         # An unknown count is -1, written as an unsigned 64-bit number.
-        entries_read = self._stream.entries_until(last_id) if self._is_old else signed(source.number())
+        entries_read = self.stream.entries_until(last_id) if self._is_old else signed(self.source.number())
         group = Group(last_id, entries_read)
-        unassigned = self._pending_entries()
-        left = source.length()
-        while left > 0:
-            name = source.string()
-            if name in group.consumers:
-                raise source.error("a stream's group has a consumer twice")
-            consumer = group.add_consumer(name, self._time())
-            consumer.active_ms = self._time() if self._has_active_times else consumer.seen_ms
-            self._read_consumer(group, consumer, unassigned)
-            left -= 1
-        if self._has_released_entries and source.length() != 0:
-            raise unsupported(source.offset(), "a stream with entries that XNACK has released")
-        if unassigned:
-            raise source.error("a pending entry of a stream has no consumer")
-        return group
+        self.stream.add_group(name, group)
+        self._group, self._owned = group, 0
 
-    def _pending_entries(self) -> dict[int, tuple[int, int]]:
-        """Return the delivery time and count of a group's pending entries. Their consumers follow later in the file."""
-        source = self._source
-        found: dict[int, tuple[int, int]] = {}
-        left = source.length()
-        while left > 0:
-            entry_id = id_from_bytes(source.take(ID_BYTES))
-            delivered_ms = self._time()
-            if entry_id in found:
-                raise source.error("an entry of a stream is pending twice")
-            found[entry_id] = delivered_ms, source.number()
-            left -= 1
-        return found
+    def _read_pending(self) -> None:
+        """Read a pending entry of the group. Its consumer follows later in the file."""
+        assert self._group is not None
+        entry_id = id_from_bytes(self.source.take(ID_BYTES))
+        delivered_ms = self._time()
+        if not self._group.load_pending(entry_id, delivered_ms, self.source.number()):
+            raise self.source.error("an entry of a stream is pending twice")
 
-    def _read_consumer(self, group: Group, consumer: Consumer, unassigned: dict[int, tuple[int, int]]) -> None:
-        source = self._source
-        left = source.length()
-        while left > 0:
-            entry_id = id_from_bytes(source.take(ID_BYTES))
-            delivery = unassigned.pop(entry_id, None)
-            if delivery is None:
-                raise source.error("an entry of a stream is pending for a consumer alone or for two")
-            group.assign(entry_id, None, consumer, delivery[0], delivery[1])
-            left -= 1
+    def _read_consumer(self) -> None:
+        assert self._group is not None
+        name = self.source.string()
+        if name in self._group.consumers:
+            raise self.source.error("a stream's group has a consumer twice")
+        seen_ms = self._time()
+        active_ms = self._time() if self._has_active_times else seen_ms
+        consumer = self._group.add_consumer(name, seen_ms)
+        consumer.active_ms = active_ms
+        self._consumer = consumer
+
+    def _read_owned(self) -> None:
+        assert self._group is not None and self._consumer is not None
+        if not self._group.load_owner(id_from_bytes(self.source.take(ID_BYTES)), self._consumer):
+            raise self.source.error("an entry of a stream is pending for a consumer alone or for two")
+        self._owned += 1
+
+    def _end_group(self) -> None:
+        assert self._group is not None
+        if self._has_released_entries and self.source.length() != 0:
+            raise unsupported(self.source.offset(), "a stream with entries that XNACK has released")
+        if self._owned != len(self._group.pending):
+            raise self.source.error("a pending entry of a stream has no consumer")
 
     def _id(self) -> int:
-        milliseconds = self._source.number()
-        return make_id(milliseconds, self._source.number())
+        milliseconds = self.source.number()
+        return make_id(milliseconds, self.source.number())
 
     def _time(self) -> int:
-        return self._source.integer(_TIME_BYTES, signed=True)
+        return self.source.integer(_TIME_BYTES, signed=True)

@@ -6,7 +6,8 @@ Redis versions, and checks all data: invalid bytes raise RdbError.
 A large value is written in several parts, so that it need not be in memory twice.
 """
 
-from typing import Any, Final, assert_never, get_args
+from collections.abc import Iterator
+from typing import Any, Final, assert_never, final, get_args
 
 from mypy_extensions import i64
 
@@ -20,7 +21,7 @@ from trivet_node.persistence.rdb_format import (
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
 from trivet_node.persistence.rdb_unsupported import unsupported_type
-from trivet_node.persistence.value_format import ValueFormat
+from trivet_node.persistence.value_format import Loader, Step, ValueFormat
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.preserved_string import PreservedString
 from trivet_node.values.strings import encode_string
@@ -117,3 +118,35 @@ def read_value(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> obje
     if reader is None:
         raise unsupported_type(rdb_type, source, source.offset())
     return reader.read(rdb_type, source, limits)
+
+
+def loader_of(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Loader | None:
+    """Return what reads a value in steps; None if only read_value() can read this RDB type."""
+    if rdb_type == _STRING:
+        return _StringLoader(source, limits)
+    reader = _READERS.get(rdb_type)
+    return None if reader is None else reader.loader(rdb_type, source, limits)
+
+
+@final
+class _StringLoader(Loader):
+    """A long string grows in place, because joining its pieces at the end would take long."""
+
+    def steps(self) -> Iterator[Step]:
+        yield self._read_head
+        while self.count != 0:
+            yield self._read_piece
+
+    def _read_head(self) -> None:
+        head = self.source.string_or_length()
+        if isinstance(head, bytes):
+            self.value = encode_string(head)
+        else:
+            self.value, self.count = bytearray(), head
+
+    def _read_piece(self) -> None:
+        text = self.value
+        assert isinstance(text, bytearray)
+        piece = self.source.take_some(self.count)
+        text.extend(piece)
+        self.count -= len(piece)

@@ -6,6 +6,7 @@
 import math
 import struct
 from collections.abc import Iterator
+from itertools import repeat
 from typing import Final, final
 
 from librt.strings import BytesWriter, read_f64_le, write_f64_le
@@ -14,12 +15,15 @@ from mypy_extensions import i64
 from trivet_node.persistence.rdb_format import DONE
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
-from trivet_node.persistence.value_format import ELEMENTS_PER_COMMAND, ValueFormat, in_groups
+from trivet_node.persistence.value_format import ELEMENTS_PER_COMMAND, Loader, Step, ValueFormat, in_groups
 from trivet_node.values import listpack, zset_packs
+from trivet_node.values.buckets import Buckets
 from trivet_node.values.doubles import parse_double
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.progress import release
-from trivet_node.values.zsets import SortedSet, from_items, from_listpack
+from trivet_node.values.ranked import FILL_SIZE, Ranked
+from trivet_node.values.score_table import as_stored
+from trivet_node.values.zsets import SortedSet, all_fit, from_items, from_listpack
 from trivet_wire.replies import format_double
 
 ZSET: Final = 3
@@ -29,6 +33,7 @@ ZSET_LISTPACK: Final = 17
 _TEXT_NAN: Final = 253
 _TEXT_INFINITY: Final = 254
 _TEXT_MINUS_INFINITY: Final = 255
+_TWICE: Final = "a sorted set has a member twice"
 
 
 @final
@@ -56,20 +61,23 @@ class SortedSetFormat(ValueFormat[SortedSet]):
         binary = BytesWriter()
         while left > 0:
             block, position = order.block_at(left - 1)
-            left -= position + 1
             while position >= 0:
                 sink.string(block.member(position))
                 binary.truncate(0)
                 write_f64_le(binary, block.scores[position])
                 sink.raw(binary.getvalue())
                 position -= 1
-            if sink.is_full():
-                return order.size - left
+                left -= 1
+                if sink.is_full():
+                    return order.size - left
         return DONE
 
     def read(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> SortedSet | None:
         value = _read_zset(rdb_type, source, limits)
         return value if len(value) > 0 else None
+
+    def loader(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Loader | None:
+        return _SortedSetLoader(source, limits) if rdb_type == ZSET_2 else None
 
     def commands(self, key: bytes, value: SortedSet) -> Iterator[list[bytes]]:
         return in_groups([b"ZADD", key], _scores(value), 2 * ELEMENTS_PER_COMMAND)
@@ -94,7 +102,7 @@ def _read_zset(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Sort
     created = from_items(items, limits)
     scores = created.scores
     if not (zset_packs.is_valid(created.pack) if scores is None else scores.size == len(items)):
-        raise source.error("a sorted set has a member twice")
+        raise source.error(_TWICE)
     release(items)
     return created
 
@@ -118,13 +126,17 @@ def _items(rdb_type: int, source: RdbSource) -> list[tuple[bytes, float]]:
     items: list[tuple[bytes, float]] = []
     length = source.length()
     while length > 0:
-        member = source.string()
-        score = _text_score(source) if rdb_type == ZSET else read_f64_le(source.take(8), 0)
-        if math.isnan(score):
-            raise source.error("a score is not a number")
-        items.append((member, score))
+        items.append(_item(rdb_type, source))
         length -= 1
     return items
+
+
+def _item(rdb_type: int, source: RdbSource) -> tuple[bytes, float]:
+    member = source.string()
+    score = _text_score(source) if rdb_type == ZSET else read_f64_le(source.take(8), 0)
+    if math.isnan(score):
+        raise source.error("a score is not a number")
+    return member, score
 
 
 def _text_score(source: RdbSource) -> float:
@@ -139,3 +151,52 @@ def _text_score(source: RdbSource) -> float:
     if number is None:
         raise source.error("a score is not a number")
     return number
+
+
+@final
+class _SortedSetLoader(Loader):
+    """Servers write the members in descending order, so the blocks need no sorting."""
+
+    def __init__(self, source: RdbSource, limits: EncodingLimits) -> None:
+        super().__init__(source, limits)
+        self._scores: Buckets = Buckets()
+        self._order: Ranked = Ranked()
+        # The pairs of the next block, of which the last is the lowest so far, and those that were out of order.
+        self._block: list[tuple[bytes, float]] = []
+        self._strays: list[tuple[bytes, float]] = []
+
+    def steps(self) -> Iterator[Step]:
+        created = SortedSet(b"")
+        created.scores, created.order = self._scores, self._order
+        self.value = created
+        yield from self.counted(self._read_member)
+        if self.count == 0:
+            self.value = None
+            return
+        self._end_block()
+        self._order.end_loading()
+        yield from repeat(self._insert_stray, len(self._strays))
+        if self.count <= self.limits.zset_max_listpack_entries and all_fit(created.items(), self.limits):
+            self.value = from_items(created.items(), self.limits)
+
+    def _read_member(self) -> None:
+        member, score = _item(ZSET_2, self.source)
+        if not self._scores.put(member, as_stored(member, score)):
+            raise self.source.error(_TWICE)
+        if self._block:
+            lowest_member, lowest = self._block[-1]
+            if score > lowest or (score == lowest and member > lowest_member):
+                self._strays.append((member, score))
+                return
+            if len(self._block) == FILL_SIZE:
+                self._end_block()
+        self._block.append((member, score))
+
+    def _end_block(self) -> None:
+        self._block.reverse()
+        self._order.load_lower(self._block)
+        self._block = []
+
+    def _insert_stray(self) -> None:
+        member, score = self._strays.pop()
+        self._order.insert(score, member)

@@ -4,21 +4,60 @@ The RDB type is the byte before the key. It gives the type and the encoding of t
 """
 
 from abc import abstractmethod
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from itertools import repeat
 from typing import Final, Generic, TypeVar
 
 from mypy_extensions import i64
 
+from trivet_node.persistence.rdb_format import DONE
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.encoding_limits import EncodingLimits
+from trivet_node.values.expiry_times import NO_EXPIRY, ExpiryTimes
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.value import Value
 
 # The elements that one command of a rewritten append-only file adds.
 ELEMENTS_PER_COMMAND: Final = 64
+# A part of a table is the index of a bucket and a position in it: a few long members can fill the sink.
+_BUCKET_PARTS: Final = 1 << 30
 
 V = TypeVar("V", bound=Value)
+
+# Reads a small part of a value, such as one member. It changes nothing before it has read all its bytes, so the caller
+# can repeat a step whose bytes had not arrived.
+Step = Callable[[], None]
+
+
+class Loader:
+    """Reads one value in steps, between which the node can do other work. `value` is what it has built so far."""
+
+    def __init__(self, source: RdbSource, limits: EncodingLimits) -> None:
+        self.source: RdbSource = source
+        self.limits: EncodingLimits = limits
+        self.value: object = None
+        self.count: int = 0
+
+    @abstractmethod
+    def steps(self) -> Iterator[Step]:
+        """Yield the steps. Each must have succeeded before the caller takes the next. They raise RdbError."""
+        raise NotImplementedError
+
+    def read_count(self) -> None:
+        self.count = self.source.length()
+
+    def counted(self, step: Step) -> Iterator[Step]:
+        """Yield a step that reads a count, and then `step` this many times."""
+        yield self.read_count
+        yield from repeat(step, self.count)
+
+    def run(self) -> None:
+        """Read the whole value."""
+        for step in self.steps():
+            PROGRESS.step()
+            step()
 
 
 class ValueFormat(Generic[V]):
@@ -48,9 +87,40 @@ class ValueFormat(Generic[V]):
         raise NotImplementedError
 
     @abstractmethod
+    def loader(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Loader | None:
+        """Return what reads a value in steps. Return None for an RDB type that only small values or old files have."""
+        raise NotImplementedError
+
+    @abstractmethod
     def commands(self, key: bytes, value: V) -> Iterator[list[bytes]]:
         """Yield the commands that create the value, for an append-only file without an RDB preamble."""
         raise NotImplementedError
+
+
+def write_buckets(sink: RdbSink, buckets: Buckets, part: i64, with_values: bool, times: ExpiryTimes | None) -> i64:
+    """Write a table from `part` on, as write_text() does. Return the next part, or DONE."""
+    index = part // _BUCKET_PARTS
+    position = part % _BUCKET_PARTS
+    while index < buckets.bucket_count():
+        texts: list[bytes] = []
+        buckets.collect(index, texts, with_values)
+        while position < len(texts):
+            write_text(sink, texts, position, times)
+            position += 1
+            if sink.is_full():
+                return index * _BUCKET_PARTS + position
+        index += 1
+        position = 0
+    return DONE
+
+
+def write_text(sink: RdbSink, texts: list[bytes], position: i64, times: ExpiryTimes | None) -> None:
+    """Write one of the texts. With `times`, these are fields and values, and a field has its offset before it."""
+    text = texts[position]
+    if times is not None and position & 1 == 0:
+        expires_at_ms = times.get(text)
+        sink.length(0 if expires_at_ms == NO_EXPIRY else expires_at_ms - times.first_ms() + 1)
+    sink.string(text)
 
 
 def in_groups(command: list[bytes], parts: Iterator[list[bytes]], count: int) -> Iterator[list[bytes]]:

@@ -24,10 +24,10 @@ from trivet_wire.build import IS_COMPILED
 from trivet_wire.replies import RESP2, ReplyBuffer
 
 BLOCK_MAX: Final = 128
-# A block with fewer pairs is merged with its neighbor if they have at most _FILL_SIZE together. With a higher limit,
+# A block with fewer pairs is merged with its neighbor if they have at most FILL_SIZE together. With a higher limit,
 # the next insertion could split them again.
 _BLOCK_MIN: Final = 48
-_FILL_SIZE: Final = 96
+FILL_SIZE: Final = 96
 # The memory of the structure without blocks.
 _RANKED_BYTES: Final = 320
 
@@ -104,8 +104,8 @@ class Ranked:
             self._delete_blocks(0, 1)
         start: i64 = 0
         while start < length:
-            PROGRESS.step_items(_FILL_SIZE)
-            stop = min(start + _FILL_SIZE, length)
+            PROGRESS.step_items(FILL_SIZE)
+            stop = min(start + FILL_SIZE, length)
             block = block_of(pairs, start, stop, self._owner)
             self.blocks.append(block)
             self._block_bytes += block.size_bytes
@@ -113,6 +113,25 @@ class Ranked:
             self._lengths = append(self._lengths, stop - start)
             start = stop
         self.size = length
+
+    def load_lower(self, pairs: list[tuple[bytes, float]]) -> None:
+        """Add a block of at most FILL_SIZE pairs in order, which are lower than all others. Call end_loading() then.
+
+        Until that call the blocks are in reverse order, because an insertion at the front would move all of them.
+        """
+        if self.size == 0:
+            self._delete_blocks(0, 1)
+        block = block_of(pairs, 0, len(pairs), self._owner)
+        self.blocks.append(block)
+        self._block_bytes += block.size_bytes
+        self.size += len(pairs)
+
+    def end_loading(self) -> None:
+        """Make the structure usable after at least one load_lower()."""
+        self.blocks.reverse()
+        for block in self.blocks:
+            self._first_scores = append(self._first_scores, block.scores[0])
+            self._lengths = append(self._lengths, len(block.scores))
 
     def remove(self, score: float, member: bytes) -> None:
         """Remove an existing pair."""
@@ -242,7 +261,7 @@ class Ranked:
 
     def _split_block(self, index: i64) -> None:
         """Split a block. If pairs are added in order, the first part remains nearly full."""
-        position: i64 = _FILL_SIZE if index == len(self.blocks) - 1 else BLOCK_MAX >> 1
+        position: i64 = FILL_SIZE if index == len(self.blocks) - 1 else BLOCK_MAX >> 1
         block = self.blocks[index]
         upper = block.part(position, len(block.scores), self._owner)
         self._replace_block(index, block.part(0, position, self._owner))
@@ -269,7 +288,7 @@ class Ranked:
             self._first_scores[index] = block.scores[0]
         if length < _BLOCK_MIN and len(self.blocks) > 1:
             left: i64 = index - 1 if index > 0 else 0
-            if length == 0 or self._lengths[left] + self._lengths[left + 1] <= _FILL_SIZE:
+            if length == 0 or self._lengths[left] + self._lengths[left + 1] <= FILL_SIZE:
                 self._replace_block(left, self.blocks[left].joined(self.blocks[left + 1], self._owner))
                 self._delete_blocks(left + 1, left + 2)
                 return

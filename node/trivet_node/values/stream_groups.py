@@ -4,7 +4,7 @@ A pending entry is one object in two maps ordered by ID: the group's and the con
 consumer, not the consumer, to avoid a reference cycle. (Redis: streamCG, streamConsumer, streamNACK.)
 """
 
-from typing import Final, final
+from typing import Final, cast, final
 
 from mypy_extensions import i64, mypyc_attr
 
@@ -17,7 +17,7 @@ from trivet_node.values.allocation import (
     instance_bytes,
 )
 from trivet_node.values.id_map import Cursor, IdMap
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
 
 # The value of `entries_read` if it is unknown.
 UNKNOWN_READ: Final = -1
@@ -27,6 +27,10 @@ _BEFORE_ALL_MS: Final = -(2**64)
 # A small dict, and the share of each further name in a dict.
 _DICT_BYTES: Final = 224
 _DICT_ENTRY_BYTES: Final = 40
+# part_lists() visits at most this many groups, and consumers of a group.
+FEW_TO_VISIT: Final = 32
+# The consumer of a pending entry while a file has not named it yet. Only its identity counts.
+_NOBODY: Final = b"no consumer yet"
 
 
 @final
@@ -43,7 +47,7 @@ class Tally:
 class Pending:
     """An entry that was delivered but not acknowledged. `delivered_ms` is Unix milliseconds.
 
-    It never changes, because copies of its group share it. Group.assign() replaces it.
+    Once it is loaded, it never changes, because copies of its group share it. Group.assign() replaces it.
     """
 
     def __init__(self, delivered_ms: int, deliveries: int, consumer: bytes) -> None:
@@ -101,9 +105,16 @@ class Group:
     def recount_bytes(self) -> i64:
         """Return the memory of the group, by visiting every consumer."""
         total: i64 = _GROUP_BYTES + self._pending_bytes() + self.order_bytes()
-        for consumer in self.consumers.values():
+        for consumer in with_progress(self.consumers.values()):
             total += consumer.memory_bytes()
         return total
+
+    def part_lists(self) -> list[list[object]]:
+        """Return the lists that contain the parts of the group, for lazy freeing."""
+        found = [cast("list[object]", self.pending.chunks)]
+        if len(self.consumers) > FEW_TO_VISIT:
+            return [*found, list(self.consumers.values())]
+        return found + [cast("list[object]", consumer.pending.chunks) for consumer in self.consumers.values()]
 
     def order_bytes(self) -> i64:
         """Return the memory of `delivery_order`."""
@@ -133,7 +144,7 @@ class Group:
 
     def consumers_by_name(self) -> list[Consumer]:
         """Return the consumers, sorted by name."""
-        return [self.consumers[name] for name in sorted(self.consumers)]
+        return [self.consumers[name] for name in with_progress(sort_in_runs(list(self.consumers)))]
 
     def assign(
         self, entry_id: int, pending: Pending | None, consumer: Consumer, delivered_ms: int, deliveries: int
@@ -154,6 +165,24 @@ class Group:
         self.tally.total += self._pending_bytes() + consumer.pending.memory_bytes() - before
         return assigned
 
+    def load_pending(self, entry_id: int, delivered_ms: int, deliveries: int) -> bool:
+        """Add a pending entry from a file. load_owner() must follow. Return False if it was pending already."""
+        size, before = self.pending.size, self._pending_bytes()
+        self.pending.put(entry_id, Pending(delivered_ms, deliveries, _NOBODY))
+        self.tally.total += self._pending_bytes() - before
+        return self.pending.size != size
+
+    def load_owner(self, entry_id: int, consumer: Consumer) -> bool:
+        """Give an entry of load_pending() its consumer. Return False if there is no such entry without one."""
+        pending = self.find(entry_id)
+        if pending is None or pending.consumer is not _NOBODY:
+            return False
+        pending.consumer = consumer.name
+        before = consumer.pending.memory_bytes()
+        consumer.pending.put(entry_id, pending)
+        self.tally.total += consumer.pending.memory_bytes() - before
+        return True
+
     def drop(self, entry_id: int, pending: Pending) -> None:
         """Remove a pending entry."""
         self.tally.total -= _PENDING_BYTES
@@ -165,6 +194,7 @@ class Group:
         other = Group(self.last_id, self.entries_read)
         other.pending = self.pending.copy()
         for consumer in self.consumers.values():
+            PROGRESS.step()
             copied = other.add_consumer(consumer.name, consumer.seen_ms)
             copied.active_ms = consumer.active_ms
             copied.pending = consumer.pending.copy()

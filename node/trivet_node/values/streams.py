@@ -22,8 +22,8 @@ from trivet_node.values.allocation import LONG_NUMBER_BYTES, bytes_object_size, 
 from trivet_node.values.digests import STREAM_TYPE, mix, mix_type
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.id_map import Cursor, IdMap
-from trivet_node.values.progress import PROGRESS
-from trivet_node.values.stream_groups import UNKNOWN_READ, Group, Tally
+from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
+from trivet_node.values.stream_groups import FEW_TO_VISIT, UNKNOWN_READ, Group, Tally
 from trivet_node.values.stream_ids import (
     HALF_MAX,
     LARGEST_ID,
@@ -236,9 +236,10 @@ class Stream(Value):
 
     def part_lists(self) -> list[list[object]]:
         found = [cast("list[object]", self._nodes.chunks)]
+        if len(self.groups) > FEW_TO_VISIT:
+            return [*found, list(self.groups.values())]
         for group in self.groups.values():
-            found.append(cast("list[object]", group.pending.chunks))
-            found.extend([cast("list[object]", consumer.pending.chunks) for consumer in group.consumers.values()])
+            found += group.part_lists()
         return found
 
     def closed_nodes(self) -> IdMap:
@@ -259,7 +260,7 @@ class Stream(Value):
 
     def groups_by_name(self) -> list[tuple[bytes, Group]]:
         """Return the groups, sorted by name."""
-        return [(name, self.groups[name]) for name in sorted(self.groups)]
+        return [(name, self.groups[name]) for name in with_progress(sort_in_runs(list(self.groups)))]
 
     def copy(self) -> "Stream":
         """Return an independent copy. (streamDup)"""
@@ -271,6 +272,7 @@ class Stream(Value):
         other.max_deleted_id = self.max_deleted_id
         other._nodes = self.closed_nodes().copy()
         for name, group in self.groups.items():
+            PROGRESS.step()
             other.add_group(name, group.copy())
         other._tally.total = self._tally.total
         for group in self.groups.values():

@@ -36,7 +36,7 @@ from trivet_node.keyspace.databases import new_staging_keyspace
 from trivet_node.keyspace.keyspace import EXPIRE_WAITS
 from trivet_node.keyspace.slot_migration import adopt_slots, count_keys
 from trivet_node.persistence.rdb_format import RdbError
-from trivet_node.persistence.slot_migration import load_file
+from trivet_node.persistence.slot_migration import PartLoader, load_file
 from trivet_node.replication.replicas import ONLINE
 from trivet_node.server.memory import eviction
 from trivet_node.server.persistence.aof import write_durably
@@ -85,16 +85,24 @@ def establish(server: Server, client: Client, migration: Migration) -> None:
 
 
 def load_keys(server: Server, importing: Import, data: bytes, is_complete: bool) -> None:
-    """Stage the keys of a small RDB file, or keep the part of one. Raises CommandError."""
-    importing.parts.append(data)
+    """Stage the keys of a small RDB file, or load a part of one. Raises CommandError."""
+    if importing.refusal:
+        raise CommandError(importing.refusal)
+    staged = importing.staged
+    staged.now_ms = server.keyspace.now_ms
+    try:
+        if importing.loader is None and is_complete:
+            load_file(data, staged, server.encoding_limits)
+            return
+        if importing.loader is None:
+            importing.loader = PartLoader(staged, server.encoding_limits)
+        importing.loader.add(data, is_complete)
+    except RdbError as error:
+        # The file cannot continue after this, and the replicas lack the part.
+        importing.refusal = f"ERR Bad data in a slot migration: {error}".encode()
+        raise CommandError(importing.refusal) from error
     if is_complete:
-        data = b"".join(importing.parts) if len(importing.parts) > 1 else data
-        importing.parts = []
-        importing.staged.now_ms = server.keyspace.now_ms
-        try:
-            load_file(data, importing.staged, server.encoding_limits)
-        except RdbError as error:
-            raise CommandError(f"ERR Bad data in a slot migration: {error}".encode()) from error
+        importing.loader = None
 
 
 def apply(server: Server, importing: Import, data: bytes) -> None:
@@ -136,7 +144,9 @@ def staged_bytes(server: Server) -> int:
     """Return the memory of the keys of all imports, and of the parts of keys."""
     total = 0
     for importing in server.slot_imports:
-        total += int(importing.staged.memory.data_bytes) + sum([len(part) for part in importing.parts])
+        total += int(importing.staged.memory.data_bytes)
+        if importing.loader is not None:
+            total += importing.loader.unstored_bytes()
     return total
 
 
@@ -148,7 +158,7 @@ def check_memory(server: Server, importing: Import) -> None:
     """
     if importing.refusal:
         raise CommandError(importing.refusal)
-    if importing.client is None or (importing.staged.size() == 0 and not importing.parts):
+    if importing.client is None or (importing.staged.size() == 0 and importing.loader is None):
         return
     server.memory.clients.measure_holders(server.monotonic_ms)
     room = int(eviction.free_bytes(server))
@@ -380,6 +390,8 @@ def _end(server: Server, importing: Import, reason: str) -> None:
     keyspace = server.keyspace
     for database in importing.staged.used_databases():
         keyspace.lazyfree.discard_copies(database.table.segments, database.table.used_bytes)
+    if importing.loader is not None:
+        keyspace.lazyfree.discard_unstored(importing.loader.unfinished_value())
     _remove(server, importing, FAILED, reason)
     server.log.warning(f"Slot migration {importing.migration.name} failed: {reason}")
     if importing.client is not None:

@@ -116,6 +116,23 @@ def table_bytes(count: i64) -> i64:
     return _DICT_BYTES + allocated_bytes(_TABLE_BYTES + slots * index_bytes + slots * 2 // 3 * _ENTRY_BYTES)
 
 
+def joining_bytes(container: Any, rest: Any, mark: str) -> i64:
+    """Return what to add to the sum of their tree_bytes() if `container` takes over the values of `rest`.
+
+    The first value of `rest` is left out, and in an object it has the name `mark`. All other names must be new.
+    """
+    if isinstance(container, list):
+        return -LIST_BYTES - REFERENCE_BYTES
+    if len(container) <= RECORD_MEMBERS:
+        joined = container | rest
+        del joined[mark]
+        return _object_bytes(joined) - _object_bytes(container) - _object_bytes(rest)
+    size = table_bytes(len(container) + len(rest) - 1) - table_bytes(len(container)) - _string_bytes(mark)
+    for name in rest:
+        size += _string_bytes(name)
+    return size - _object_bytes(rest)
+
+
 def _object_bytes(members: dict[str, Any]) -> i64:
     size = table_bytes(len(members))
     is_record = len(members) <= RECORD_MEMBERS

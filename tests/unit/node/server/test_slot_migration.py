@@ -136,7 +136,8 @@ def test_a_target_that_has_refused_keys_refuses_all_further_ones(bus: Bus) -> No
     transfer = start(bus)
     run_until(transfer, WAITS_TO_PAUSE)
     part = ("CLUSTER", "SYNCSLOTS", "PART", transfer.export.migration.name)
-    assert transfer.connection.call(*part, bytes(1_000_000)).startswith("OOM")
+    string_of_16_mb = b"REDIS0010\x00\x01a\x80\x01\x00\x00\x00"
+    assert transfer.connection.call(*part, string_of_16_mb + bytes(1_000_000)).startswith("OOM")
     target.run("CONFIG SET maxmemory 0")
     assert transfer.connection.call(*part, "x").startswith("OOM")
     run_until(transfer, "failed")

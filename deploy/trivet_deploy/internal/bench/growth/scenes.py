@@ -60,8 +60,8 @@ class Values:
         """Yield the requests that create the keys, or replace them."""
         yield encode_request(["DEL", *(f"{self.kind}:{name}" for name in (*range(self._copies), "other"))])
         for number in range(min(self._copies, pipeline)):
-            yield from _MAKERS[self.kind](f"{self.kind}:{number}", range(self.size), self.style)
-        yield from _MAKERS[self.kind](f"{self.kind}:other", range(self.size // 2, self.size * 3 // 2), self.style)
+            yield from MAKERS[self.kind](f"{self.kind}:{number}", range(self.size), self.style)
+        yield from MAKERS[self.kind](f"{self.kind}:other", range(self.size // 2, self.size * 3 // 2), self.style)
 
     def words(self, number: int) -> Words:
         """Return the placeholders of an operation. Those of one pipeline are spread over the whole value."""
@@ -151,7 +151,7 @@ def _document(key: str, numbers: range, style: Style) -> Iterator[bytes]:
     yield encode_request(["JSON.SET", key, "$", json.dumps(document)])
 
 
-_MAKERS: Final[dict[str, _Maker]] = {
+MAKERS: Final[dict[str, _Maker]] = {
     "string": _setting(lambda numbers: "v" * len(numbers)),
     "text": _setting(lambda numbers: bytes(random.Random(numbers.start).choices(b"acgt", k=len(numbers)))),
     "bitmap": _setting(lambda numbers: random.Random(numbers.start).randbytes(len(numbers))),
@@ -167,7 +167,7 @@ _MAKERS: Final[dict[str, _Maker]] = {
     "stream": _stream,
     "json": _document,
 }
-KINDS: Final = tuple(_MAKERS)
+KINDS: Final = tuple(MAKERS)
 # The kinds for commands that work on a key of any type.
 TYPES: Final = ("string", "list", "set", "hash", "expiring", "zset", "stream", "json")
 
