@@ -22,7 +22,9 @@ from trivet_deploy.drills.workers.load import run_workers
 from trivet_deploy.drills.workers.store import Store
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.handover import hand_over
+from trivet_deploy.faults.rules import Rule
 from trivet_deploy.histories.operations import Kind
+from trivet_deploy.testing.breakable import relay_of
 from trivet_deploy.testing.standalone import LocalSentinels
 from trivet_wire.connection import Argument, ErrorReply, Reply
 from trivet_wire.failures import unwrap_group
@@ -238,6 +240,15 @@ class Faults:
         self._recorder.recording.outage_ended_s = self._recorder.now_s()
         self._recorder.add_event("the endpoint", REPAIR, "leads new connections to the primary")
         self._changed(self.nodes)
+
+    async def leave_connections_at(self, node: Process) -> None:
+        """Keep the endpoint from resetting its open connections to this node, until restore()."""
+        await self._in_thread(partial(relay_of(self.target.group).add, Rule("left", [port_of(node)])))
+
+    def expect_data_loss(self) -> None:
+        """Do not blame the application for what follows from keys that are gone."""
+        if (watcher := self._application.watcher) is not None:
+            watcher.record.has_lost_data = True
 
     async def restore(self) -> None:
         """End all faults. Raises LocalServerError."""

@@ -24,6 +24,8 @@ _OPENING: Final = re.compile(r"Traceback \(most|Exception in thread [^\"]*:$|ter
 _CHAINED: Final = re.compile(r"During handling of the above|The above exception was")
 _UNCAUGHT: Final = re.compile(r"(?im)exception in thread|terminated with exc|^process \S+:$|uncaught|unhandled|panic")
 _STOPPED_BY_DRILL: Final = re.compile(r"SIGTERM|SystemExit")
+_CLASS: Final = re.compile(r"\b[A-Z]\w+(Error|Exception)[:(].*")
+_MESSAGE_MAX: Final = 120
 _WORD: Final = re.compile(r"[a-z]{3,}")
 _NUMBER: Final = re.compile(r"\d+")
 # The drill notes a fault, and sees that work has stopped, a little later than the application can.
@@ -46,6 +48,16 @@ def find_errors(output: Sequence[Line]) -> list[PrintedError]:
     return [each for each in _errors(output) if not _STOPPED_BY_DRILL.search(each.line.text)]
 
 
+def is_uncaught(error: PrintedError) -> bool:
+    return any(_UNCAUGHT.search(text) for text in (error.line.text, *error.trace))
+
+
+def message_of(line: Line) -> str:
+    """Return the beginning of an error, without the time and the logger's name before its class."""
+    text = (found[0] if (found := _CLASS.search(line.text)) else line.text).strip()
+    return text if len(text) <= _MESSAGE_MAX else f"{text[: _MESSAGE_MAX - 3]}..."
+
+
 def likely_error(errors: Sequence[PrintedError], since_s: float = -math.inf, activity: str = "") -> Line | None:
     """Return the error that has most likely ended an activity at `since_s`, or None if none was printed.
 
@@ -61,7 +73,7 @@ def likely_error(errors: Sequence[PrintedError], since_s: float = -math.inf, act
     def rank(error: PrintedError) -> tuple[bool, int, bool, int]:
         text = "\n".join([error.line.text, *error.trace]).lower()
         mentions = len(words.intersection(_WORD.findall(text)))
-        return bool(_UNCAUGHT.search(text)), mentions, any(error.trace), repeats[_NUMBER.sub("", error.line.text)]
+        return is_uncaught(error), mentions, any(error.trace), repeats[_NUMBER.sub("", error.line.text)]
 
     return max(later, key=rank).line if later else None
 

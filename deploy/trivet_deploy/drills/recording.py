@@ -136,6 +136,14 @@ class RequestCounts:
 
 
 @attrs.frozen
+class Tally:
+    """How often each activity that can write has succeeded until this time, by its text."""
+
+    time_s: float
+    writes: dict[str, int]
+
+
+@attrs.frozen
 class Wait:
     """The end of a wait for the application to work again, with the times of the relay.
 
@@ -170,6 +178,8 @@ class TrafficRecord:
     may_end   the patterns of --may-end
     waiters   how many connections usually blocked or subscribed at once before the fault, by activity
     offset_s  the time of the drill minus that of the relay
+    tallies   from the start of learning, the first fault, the recovery, and then every few seconds
+    has_lost_data  a server has returned without its keys
     """
 
     shard: int = 0
@@ -183,6 +193,8 @@ class TrafficRecord:
     may_end: list[str] = attrs.Factory(list)
     waiters: dict[str, int] = attrs.Factory(dict)
     offset_s: float = 0.0
+    tallies: list[Tally] = attrs.Factory(list)
+    has_lost_data: bool = False
 
     @property
     def watched_s(self) -> float:
@@ -224,6 +236,10 @@ class ApplicationRecord:
         """Return the commands that have started, by their names in reports."""
         commands = {"application": self.run, "load": self.load, "check": self.check}
         return {name: each for name, each in commands.items() if each is not None}
+
+    @property
+    def has_lost_data(self) -> bool:
+        return self.traffic is not None and self.traffic.has_lost_data
 
     def probes_by_url(self) -> dict[str, list[Probe]]:
         by_url: dict[str, list[Probe]] = {}

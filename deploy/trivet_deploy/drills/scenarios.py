@@ -61,7 +61,7 @@ SCENARIOS: dict[str, Scenario] = {}
 def standard_scenarios(abilities: Ability) -> list[Scenario]:
     """Return the few faults that such servers meet in production. They run if the user names no scenario."""
     if Ability.FAILOVER not in abilities:
-        names = ["restart-everything", "pause-everything"]
+        names = ["restart-everything", "pause-everything", *["restart-empty"] * (Ability.VOLATILE in abilities)]
     elif Ability.ENDPOINT in abilities:
         names = ["endpoint-resets", "endpoint-refuses", "endpoint-silent", "endpoint-read-only"]
     elif Ability.CLUSTER in abilities:
@@ -162,8 +162,9 @@ async def endpoint_refuses(faults: Faults) -> None:
 async def endpoint_silent(faults: Faults) -> None:
     """A primary is killed, and for 15 seconds the endpoint answers nothing, like a host that has failed.
 
-    A client without a timeout hangs.
+    Open connections stay silent for ever.
     """
+    await faults.leave_connections_at(await faults.primary())
     await _lose_primary_behind_endpoint(faults, "silent", "goes silent")
 
 
@@ -374,6 +375,16 @@ async def restart_everything(faults: Faults) -> None:
     await faults.outage(1)
     await faults.hold_outage()
     await faults.restart(*faults.target.processes)
+
+
+@_scenario(Ability.VOLATILE, {"appendonly": "no"}, is_in_all=False)
+async def restart_empty(faults: Faults) -> None:
+    """A single server without an append-only file is killed, and returns empty.
+
+    Consumer groups, indexes and scripts are gone with its keys.
+    """
+    faults.expect_data_loss()
+    await restart_everything(faults)
 
 
 @_scenario(is_in_all=False)

@@ -105,6 +105,8 @@ class Activity:
     asked_s      when the application sent the last request that has succeeded
     worked_s     when the reply to that request came
     refused_s    when a server last refused a request, with the code `refusal`
+    failed_s     when it last got any error, which has the code `error`
+    on_replica   the open connections through the endpoint that have answered it with READONLY
     has_left     the application has ended this subscription by a command; `leaves` counts how often
     waits_at     the servers at which it is blocked or subscribed now
     stuck_at     the servers that owe it a reply, or to which its connection hangs
@@ -145,6 +147,9 @@ class Activity:
     filled: str = ""
     state: list[str] = attrs.Factory(list)
     last_state: list[str] = attrs.Factory(list)
+    failed_s: float = NEVER
+    error: str = ""
+    on_replica: int = 0
 
     @property
     def id(self) -> ActivityId:

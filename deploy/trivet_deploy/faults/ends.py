@@ -15,6 +15,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, cast
 
+from trivet_wire.process import linux
+
 _WAITING_MAX_BYTES = 16 * 2**20
 _SMALL_READ_BYTES = 8 * 2**10
 _TLS_HANDSHAKE = b"\x16"
@@ -38,6 +40,7 @@ class End(asyncio.Protocol):
         self.is_full = False
         # Whether some data that have arrived are not, or never were, passed on to an open socket.
         self.has_undelivered = False
+        self._is_silent = False
         self._opened = opened
         self._closed = closed
         self._loop = asyncio.get_running_loop()
@@ -83,6 +86,13 @@ class End(asyncio.Protocol):
         By default, asyncio reads 256 KB at once, which can be thousands of pipelined requests.
         """
         cast(Any, self.transport).max_size = _SMALL_READ_BYTES
+
+    def go_silent(self) -> None:
+        """Deliver nothing in either direction until reset(). A peer with TCP keepalives notices that."""
+        self.delay_s = self.other.delay_s = math.inf
+        if self.transport is not None and not self._is_silent:
+            self._is_silent = True
+            linux.ignore_keepalives(self.transport.get_extra_info("socket"))
 
     def reset(self) -> None:
         """Reset the connection, and drop the data that wait."""

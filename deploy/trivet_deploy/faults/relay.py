@@ -241,8 +241,10 @@ class _Connection:
             self._connecting = asyncio.create_task(self._connect())
 
     def _is_dropped_by_endpoint(self) -> bool:
-        # The host that takes over a silent address knows none of its connections, so their requests never run.
-        if self._is_silenced or self._relay.endpoint_failure in ("resets", "refuses"):
+        if self._is_silenced:
+            # A host that stays dead resets nothing. It has never accepted the connections that began in the silence.
+            return self._connecting is None or not self._is_left_behind()
+        if self._relay.endpoint_failure in ("resets", "refuses"):
             return True
         return self._port != self._relay.primary and not self._is_left_behind()
 
@@ -268,7 +270,7 @@ class _Connection:
             self.near.convert, self._far.convert = self._from_client, self._from_server
             self.near.finish, self._far.finish = self._client_ended, self._server_ended
             if self._relay.traffic is not None and self._sender == CLIENTS:
-                self._watch = Watch(self._relay.traffic, self._port)
+                self._watch = Watch(self._relay.traffic, self._port, self._by_endpoint)
                 self.near.read_in_small_pieces()
         self._relay.connections.add(self)
         self.apply_rules()
@@ -293,7 +295,7 @@ class _Connection:
 
     def _follow_watch(self) -> None:
         if self._is_silenced or (self._watch is not None and self._watch.hangs):
-            self.near.delay_s = self._far.delay_s = math.inf
+            self.near.go_silent()
 
     def _from_client(self, data: bytes) -> bytes:
         if self._watch is not None:

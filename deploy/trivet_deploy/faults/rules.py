@@ -42,7 +42,8 @@ class Rule:
     read-only   clients get READONLY instead of NOREPLICAS
     lose        `commands` run, and the connection closes instead of the reply, so many `times`
     endpoint    the endpoint fails as `error` says, one of ENDPOINT_FAILURES. With "read-only", it leads to this server
-    left        connections of the endpoint stay on this server, although it is no longer the primary
+    left        connections of the endpoint stay on this server, although it is no longer the primary. Silent ones stay
+                silent
 
     Commands are in lower case. A subcommand is written as `config|get`.
     """

@@ -26,6 +26,7 @@ from trivet_wire.command_facts import GROUPS, KeyPlace
 from trivet_wire.slots import key_slot
 
 ACTIVITIES_MAX: Final = 300
+REDIRECTIONS: Final = ("MOVED", "ASK")
 _UNANSWERED_MAX: Final = 10_000
 _PENDING_MAX: Final = 200_000
 _NAMES_MAX: Final = 50
@@ -70,6 +71,7 @@ class Summary:
     has_struck     whether the last lose_reply() or hang() has met the application
     refused        the open connections whose last request a server has refused, as with READONLY
     lost_replies   the commands whose replies lose_reply() has dropped
+    turned_away    the connections that the endpoint has reset before their first request
     """
 
     time_s: float = 0.0
@@ -83,6 +85,7 @@ class Summary:
     has_struck: bool = False
     lost_replies: list[str] = attrs.Factory(list)
     refused: int = 0
+    turned_away: int = 0
 
 
 @attrs.frozen
@@ -174,6 +177,7 @@ class Traffic:
         now_s = self.clock()
         for activity in self._activities.values():
             activity.waits_at, activity.stuck_at, activity.waiters, activity.taken_s = [], [], [], []
+            activity.on_replica = 0
         self.totals.refused = 0
         for watch in self.watches:
             watch.count_in(now_s)
@@ -187,8 +191,11 @@ class Watch:
     `is_kept_out` is set, it does so without passing the request on.
     """
 
-    def __init__(self, traffic: Traffic, port: int) -> None:
+    def __init__(self, traffic: Traffic, port: int, by_endpoint: bool = False) -> None:
         self.port = port
+        self._by_endpoint = by_endpoint
+        # What has got READONLY. A client of the endpoint expects a primary, while others may keep a replica for reads.
+        self._read_only: Activity | None = None
         self.hangs = self.is_lost = self.is_kept_out = False
         self._traffic = traffic
         self._side = _Side.UNKNOWN
@@ -243,6 +250,7 @@ class Watch:
     def ended(self, *, by_client: bool, has_received: Callable[[], bool] = lambda: True) -> None:
         """`has_received` tells whether the server has read the requests that are still unanswered."""
         traffic = self._traffic
+        traffic.totals.turned_away += self._by_endpoint and self._side is _Side.UNKNOWN and not by_client
         if self._side is _Side.APPLICATION:
             unanswered = [each for each in self._pending if each.activity is not None]
             traffic.totals.unanswered += len(unanswered)
@@ -277,6 +285,8 @@ class Watch:
     def count_in(self, now_s: float) -> None:
         """Add this connection to the activities that it serves now."""
         self._traffic.totals.refused += self._was_refused
+        if self._read_only is not None:
+            self._read_only.on_replica += 1
         served = {}
         for activity, key, sent_s in self.awaited():
             is_waiting = not self.hangs and (sent_s is None or _is_blocked(activity, now_s - sent_s))
@@ -375,11 +385,12 @@ class Watch:
         """Return what the reply to a request stands for: that of EXEC for the whole transaction."""
         whole = self._transaction
         if request.command == b"multi":
-            self._transaction = _Request(b"exec", request.sent_s)
+            self._transaction = whole or _Request(b"exec", request.sent_s)
         elif request.command in (b"exec", b"discard", b"reset"):
             self._transaction = None
             return whole if whole is not None and request.command == b"exec" else request
-        elif whole is not None:
+        # A server refuses WATCH at once, so the reply of EXEC has no element for it.
+        elif whole is not None and request.command != b"watch":
             if len(whole.queued) < _PENDING_MAX:
                 whole.queued.append(request)
             if whole.activity is None or (whole.digest is None and request.digest is not None):
@@ -438,7 +449,11 @@ class Watch:
             has_content = reply not in _EMPTY or work in (Work.READS, Work.SCRIPTS)
             if has_content and self._loses(request):
                 return
-            self._succeeded(request, has_content)
+            errors = _take_errors(request, reply)
+            if not errors or any(each.activity for each in request.queued):
+                self._succeeded(request, has_content)
+            for queued, error in errors:
+                self._failed(queued, error)
             if request.activity is not None and work is Work.READS:
                 self._note_read(request.activity, request.key, reply)
         self._pending.popleft()
@@ -498,9 +513,24 @@ class Watch:
             return
         _count(self._traffic.totals.errors, code)
         # EXECABORT would hide the error that has caused it.
-        if request.activity is not None and code != "EXECABORT" and (not has_run(reply) or code == "NOGROUP"):
-            activity = request.activity
-            activity.refused_s, activity.refusal, self._was_refused = self._traffic.clock(), code, True
+        if (activity := request.activity) is None or code == "EXECABORT":
+            return
+        activity.failed_s, activity.error = self._traffic.clock(), code
+        if not has_run(reply) or code == "NOGROUP":
+            activity.refused_s, activity.refusal, self._was_refused = activity.failed_s, code, True
+        if code == "READONLY" and self._by_endpoint:
+            self._read_only = activity
+
+
+def _take_errors(transaction: _Request, reply: bytes) -> list[tuple[_Request, bytes]]:
+    """Remove the commands that have an error in the reply of EXEC from the transaction. Return each with its error."""
+    if not transaction.queued or (b"\n-" not in reply and b"\n!" not in reply):
+        return []
+    elements = Replies()
+    elements.buffer += reply.partition(b"\n")[2]
+    results = list(zip(transaction.queued, iter(elements.take, b""), strict=False))
+    transaction.queued = [request for request, result in results if not result.startswith((b"-", b"!"))]
+    return [(request, result) for request, result in results if result.startswith((b"-", b"!"))]
 
 
 def _work_of(name: bytes, words: Sequence[bytes], flags: Sequence[str]) -> Work | None:

@@ -12,7 +12,7 @@
     boot ID, creation time of a file           unknown
     the sender of a signal                     the terminal, if the process is in its foreground
     huge pages, madvise, pipe size, OFD locks  not used
-    sync_file_range                            not used
+    sync_file_range, socket filters            not used
 
 Each child process of a node imports this module, so large modules are imported only by the fallbacks that need them.
 """
@@ -62,6 +62,20 @@ CONTAINER_PROC: Final = "/proc"
 _SYNC_FILE_RANGE_WRITE: Final = 2
 HAS_GLIBC: Final = not IS_PORTABLE and hasattr(_QUICK_LIBC, "malloc_trim")
 
+_SO_ATTACH_FILTER: Final = 26
+# Classic BPF for a TCP segment. Each instruction has its code, its jumps if true and if false, and a constant.
+_ONLY_DATA_AND_ENDS: Final = (
+    (0x30, 0, 0, 13),  # Load the flags,
+    (0x45, 6, 0, 0x05),  # and accept FIN and RST.
+    (0x30, 0, 0, 12),  # Load the length of the header,
+    (0x54, 0, 0, 0xF0),
+    (0x74, 0, 0, 2),
+    (0x07, 0, 0, 0),
+    (0x80, 0, 0, 0),  # and accept a segment that is longer.
+    (0x2D, 0, 1, 0),
+    (0x06, 0, 0, 0xFFFFFFFF),  # Accept.
+    (0x06, 0, 0, 0),  # Drop.
+)
 _MFD_CLOEXEC: Final = 1
 _MADV_COLLAPSE: Final = 25
 _PR_SET_PDEATHSIG: Final = 1
@@ -87,6 +101,15 @@ def open_epoll() -> Any:
     if IS_PORTABLE:
         return None
     return select.epoll()
+
+
+def ignore_keepalives(connection: socket.socket) -> None:
+    """Let the peer's TCP keepalives go unanswered, if the system can. The connection can no longer send reliably."""
+    if not IS_PORTABLE:
+        code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *each) for each in _ONLY_DATA_AND_ENDS))
+        program = struct.pack("HP", len(_ONLY_DATA_AND_ENDS), ctypes.addressof(code))
+        with contextlib.suppress(OSError):
+            connection.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, program)
 
 
 def default_gateway() -> str:

@@ -8,7 +8,7 @@ import os
 import re
 import string
 from collections import defaultdict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from email.message import Message
 from functools import cache
 from http import HTTPStatus
@@ -34,10 +34,9 @@ WAITING_MAX: Final = 150
 # By default, probes keep an application that serves one request at a time busy for at most this share of the time.
 _BUSY_SHARE: Final = 0.5
 # The first request can begin a session, and the second can fill a cache.
-# At RATE, a group leaves twice a second, so several fall into the time that shows a recovery.
-_GROUP: Final = 5
 _WARM_UP_ROUNDS: Final = 3
 _TURN_PAUSE_S: Final = 0.05
+_ABOUT_DATA: Final = frozenset(range(300, 500)) - {HTTPStatus.TOO_MANY_REQUESTS}
 _BODY_BYTES_MAX: Final = 1024 * 1024
 _SECRET_HEADER: Final = re.compile(r"(?i)auth|token|key|secret|session|password")
 # Hiding a shorter value, such as that of the cookie `consent=true`, would garble the application's output.
@@ -229,15 +228,11 @@ class Prober:
                 return RATE
         return float(f"{_BUSY_SHARE * len(self._urls) / min(rounds_s):.2g}")
 
-    async def run(self, stop: trio.Event, may_hide_errors: Callable[[], bool] = lambda: False) -> None:
-        """Send probes at the rate of the record until `stop`, and wait for their responses.
-
-        While a pool `may_hide_errors`, the probes leave in groups. Most pools lend the connection that was used last,
-        so one good connection serves all single requests, and the bad ones below it fail only under load.
-        """
+    async def run(self, stop: trio.Event) -> None:
+        """Send probes at the rate of the record until `stop`, and wait for their responses."""
         rate, due_s = self._record.probe_rate, trio.current_time()
         async with trio.open_nursery() as nursery:
-            for number, url in enumerate(cycle(self._urls), 1):
+            for url in cycle(self._urls):
                 if rate is None:
                     await self._probe(url)
                 elif self._waiting < WAITING_MAX:
@@ -246,8 +241,6 @@ class Prober:
                     self._record.unsent_probes += 1
                 # After a stall of the machine, the probes that were due do not leave all at once.
                 due_s = max(due_s + 1 / rate, trio.current_time()) if rate else trio.current_time() + _TURN_PAUSE_S
-                if rate and rate >= RATE and number % _GROUP and may_hide_errors():
-                    continue
                 with trio.move_on_at(due_s):
                     await stop.wait()
                 if stop.is_set():
@@ -260,6 +253,9 @@ class Prober:
         response = await self._browser.get(self.address(url))
         self._waiting -= 1
         error = response.error or self._unusual(url, response.status)
+        # Once the sessions and records are gone, a page is right to redirect, or to answer 401 or 404.
+        if self._record.has_lost_data and response.status in _ABOUT_DATA:
+            error = ""
         place.append(Probe(started_s, self._recorder.now_s(), error, url, response.status))
         while self._pending and self._pending[0]:
             self._record.probes += self._pending.popleft()

@@ -161,7 +161,7 @@ class ApplicationRunner:
         stop = trio.Event()
         async with self._loading(), trio.open_nursery() as nursery:
             if self._application.urls:
-                nursery.start_soon(self._prober.run, stop, self._may_hide_errors)
+                nursery.start_soon(self._prober.run, stop)
             yield
             since_s = self._recorder.now_s() - self._calm_s
             with trio.move_on_after(self._application.recovery_limit_s + round(2 * self._probe_pause_s)):
@@ -215,10 +215,6 @@ class ApplicationRunner:
         if self._application.check:
             self._record.check = await self._run_to_end(self._application.check)
         await self._stop()
-
-    def _may_hide_errors(self) -> bool:
-        is_after_outage = self._has_budget and self._recorder.recording.outage_ended_s is not None
-        return is_after_outage and self.watcher is not None and self.watcher.holds_refused_connections()
 
     @property
     def _probe_pause_s(self) -> float:

@@ -22,14 +22,15 @@ from typing import Final
 import attrs
 import trio
 
-from trivet_deploy.drills.checkers.application import REDIRECTIONS, needs_faulty_node
+from trivet_deploy.drills.checkers.application import needs_faulty_node
 from trivet_deploy.drills.checkers.availability import OUTAGE_MIN_S
 from trivet_deploy.drills.checkers.comparison import Comparison, is_due, is_refused, is_steady, is_waiting, may_end
+from trivet_deploy.drills.checkers.excess import multiplied_writes
 from trivet_deploy.drills.recorder import Recorder
-from trivet_deploy.drills.recording import NOTE, Gap, RequestCounts, TrafficRecord, Wait
+from trivet_deploy.drills.recording import NOTE, Gap, RequestCounts, Tally, TrafficRecord, Wait
 from trivet_deploy.faults.activities import Activity, ActivityId, Work
 from trivet_deploy.faults.links import Links
-from trivet_deploy.faults.traffic import Summary, WatchedServers
+from trivet_deploy.faults.traffic import REDIRECTIONS, Summary, WatchedServers
 
 # The drill's own clients have this name, by which the relay tells them from the application.
 OWN_NAME: Final = "trivet-drill"
@@ -46,6 +47,9 @@ _PATIENCE_S: Final = 2.0
 # Many applications send PING long before they begin to work.
 _ONLY_PINGS_S: Final = 10.0
 _RETURN_S: Final = 5.0
+# Writes count as multiplied only if they stay so in this many further periods, in which a backlog would end.
+_TALLIES: Final = 3
+_TALLY_S: Final = 3.0
 _LOST_REPLIES_MIN: Final = 3
 LOST_REPLIES_MAX: Final = 12
 
@@ -92,6 +96,7 @@ class Watcher:
         self._primary = primaries[chosen]
         self.record.shard, self.record.before, self.record.spared = chosen, self._summary, lasting
         self.record.offset_s = self._drill_time_s(0)
+        self._add_tally(self._summary)
         self._expect([self._primary, self._layout.proxy])
         return chosen
 
@@ -207,7 +212,25 @@ class Watcher:
             is_patient = not (missing[0].stuck_at or self._recorder.recording.has_budget)
             if not await self._until(has_come, _RETURN_S) and is_patient:
                 await self._until(lambda now: has_come(now) or missing[0].id not in _unanswered(now), self._timeout_s)
+        elif wait is not None and not (missing or self.record.has_lost_data):
+            await self._count_writes(wait)
         self.record.final = await self._ask()
+
+    async def _count_writes(self, wait: Wait) -> None:
+        application = self._recorder.recording.application
+        self._add_tally(wait.summary)
+        self._add_tally(await self._ask())
+        for _ in range(_TALLIES):
+            if application is not None and multiplied_writes(application):
+                await trio.sleep(_TALLY_S)
+                self._add_tally(await self._ask())
+
+    def _add_tally(self, summary: Summary) -> None:
+        writes = Counter[str]()
+        for each in summary.activities:
+            if each.work in (Work.WRITES, Work.SCRIPTS):
+                writes[each.text] += each.successes
+        self.record.tallies.append(Tally(self._drill_time_s(summary.time_s), dict(writes)))
 
     def _expect(self, ports: Collection[int | None]) -> None:
         record = self.record
@@ -220,6 +243,7 @@ class Watcher:
         await self._until(lambda now: bool(_work_in(now)), min(_ONLY_PINGS_S, self._timeout_s))
         if not _work_in(self._summary) and not self._has_exited():
             self._recorder.add_event("drill", NOTE, "waits until the application uses the servers (--timeout)")
+        self._add_tally(self._summary)
         picture = Picture(self._summary.time_s, self.learn_s)
         await self._until(picture.is_steady_with, max(self._timeout_s, 3 * self.learn_s))
         self.record.waiters = picture.waiters
@@ -243,10 +267,6 @@ class Watcher:
             self._summary = summary
             self._add_sample(summary)
         return summary
-
-    def holds_refused_connections(self) -> bool:
-        """Return whether the application has kept a connection on which its last request was refused."""
-        return self._summary.refused > 0
 
     def _add_sample(self, summary: Summary) -> None:
         samples, now_s = self.record.samples, self._drill_time_s(summary.time_s)

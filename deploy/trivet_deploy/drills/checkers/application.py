@@ -8,6 +8,7 @@ import math
 import signal
 from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
+from itertools import chain
 from typing import Final
 
 import attrs
@@ -15,14 +16,16 @@ import attrs
 from trivet_deploy.drills.checkers.availability import Outage, unavailable_s
 from trivet_deploy.drills.checkers.causes import cause_in
 from trivet_deploy.drills.checkers.comparison import Comparison, Loss
+from trivet_deploy.drills.checkers.excess import excesses
 from trivet_deploy.drills.checkers.responses import Responses, UrlResult
+from trivet_deploy.drills.output import find_errors, is_uncaught, likely_error, message_of
 from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Recording, TrafficRecord, Wait
 from trivet_deploy.faults.activities import NEVER, Activity, Work
-from trivet_deploy.faults.traffic import ACTIVITIES_MAX, Summary
+from trivet_deploy.faults.traffic import ACTIVITIES_MAX, REDIRECTIONS, Summary
+from trivet_deploy.tables import printable
 
 # The exit statuses of a command that the drill's signals have ended.
 _STOPPED: Final = (128 + signal.SIGTERM, 128 + signal.SIGKILL)
-REDIRECTIONS: Final = ("MOVED", "ASK")
 _NAMED_MAX: Final = 4
 _NEWS_S: Final = 1.0
 # A few stalls of the machine cost less than a fifth of the probes.
@@ -78,6 +81,8 @@ class Judgement:
     notes           like remarks, but they do not change the verdict
     slower_rate     a rate of probes that the application's limit permits, if they have exceeded it
     outage_ended_s  when it could reach working servers again
+    own_error       the error that it has printed when it failed, or else the code of the reply after which it stopped
+    excesses        the words for a "but" about traffic beyond the usual; `notes` has the figures
     """
 
     result: Result
@@ -98,6 +103,8 @@ class Judgement:
     notes: list[str] = attrs.Factory(list)
     slower_rate: float | None = None
     outage_ended_s: float | None = None
+    own_error: str | None = None
+    excesses: list[str] = attrs.Factory(list)
 
 
 def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
@@ -112,12 +119,14 @@ def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
     wait = traffic.wait if traffic is not None and traffic.expected else None
     missing = Comparison(traffic, wait).missing() if traffic and wait else []
     result, failures, cause = _decide(recording, application, responses, missing, ended_s)
-    advice = cause_in(recording.scenario, cause) if cause else None
+    own_error = _own_error(recording, application, missing) if result is Result.FAILED else None
+    advice = cause_in(recording.scenario, cause, own_error)
     explanation, remedy = (advice.explanation, advice.remedy) if advice else (None, None)
     slower_rate = responses.slower_rate if cause == "rate-limit" else None
     if slower_rate:
         remedy = f"Raise the limit for the drill, or add --probe-rate {slower_rate:g}."
-    notes = [f"Note: {each}." for each in responses.unrelated() if each not in failures]
+    excess = excesses(application)
+    notes = [*excess.values(), *(f"Note: {each}." for each in responses.unrelated() if each not in failures)]
     outage_s = ended_s - (recording.fault_s or ended_s)
     notes += _notes(application, 0.0 if failures or recording.has_budget else outage_s)
     judgement = Judgement(
@@ -131,6 +140,8 @@ def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
         notes=notes,
         slower_rate=slower_rate,
         outage_ended_s=ended_s,
+        own_error=own_error,
+        excesses=[*excess] if result is Result.PASSED else [],
     )
     if traffic is None or wait is None:
         return judgement
@@ -152,13 +163,13 @@ def _decide(
         missing = [each for each in missing if _cause_of(each, wait, traffic.final) not in _SILENT]
     failures = [*_command_failures(application, recording.fault_s), *responses.failures()]
     if missing and wait:
-        limit = "before it ended" if wait.has_exited else f"within {wait.timeout_s:g} s of the servers' recovery"
+        limit = "before it ended" if wait.has_exited else _watched(wait)
         failures.append(f"the application's {_listed(each.text for each in missing)} did not work again {limit}")
     if failures:
         return Result.FAILED, failures, _cause(application, responses, missing)
     if any(responses.failures(with_unrelated=True)) or (responses.is_limited and (recording.has_budget or has_losses)):
         return Result.NOT_JUDGED, [*responses.unrelated()], "rate-limit" if responses.is_limited else "unrelated-errors"
-    if is_load_short:
+    if is_load_short and not application.has_lost_data:
         return Result.NOT_JUDGED, ["the load ended too early"], "short-load"
     if traffic is not None and wait is None:
         return Result.NOT_REACHED, [f"the fault has not reached the application: {_why_spared(traffic)}"], None
@@ -168,8 +179,33 @@ def _decide(
     return Result.PASSED, [], None
 
 
+def _watched(wait: Wait) -> str:
+    return f"within {wait.timeout_s:g} s of the servers' recovery (--recovery-timeout)"
+
+
+def _own_error(recording: Recording, application: ApplicationRecord, missing: Sequence[Loss]) -> str | None:
+    run, traffic = application.run, application.traffic
+    if run is None:
+        return None
+    errors = find_errors(run.output)
+    if not (missing and traffic and traffic.wait):
+        # Errors during the outage are expected, and explain neither a failed check nor a failed load.
+        is_broken = application.has_probe_timed_out or (has_failed(run) and not run.was_stopped)
+        line = likely_error(errors, min(recording.fault_s or 0, run.ended_s or math.inf)) if is_broken else None
+        return line and printable(message_of(line))
+    stopped = [_missing(each, traffic.wait, traffic.offset_s) for each in missing]
+    printed = (message_of(line) for each in stopped if (line := likely_error(errors, each.stopped_s, each.name)))
+    replies = (each.activity.error for each in missing if each.activity.failed_s > each.activity.worked_s)
+    return next(map(printable, chain(printed, replies)), None)
+
+
 def _notes(application: ApplicationRecord, outage_s: float) -> Iterator[str]:
     load = application.load
+    if application.has_lost_data:
+        yield (
+            "The server has returned empty, so the drill does not judge --check, --load, and pages that redirect or "
+            "answer 4xx. If your server keeps its data, add --set appendonly=yes."
+        )
     if (application.probes or load) and 0 < outage_s < application.probe_timeout_s:
         remedy = "" if application.is_unobserved else f" Try --outage {1.5 * application.probe_timeout_s:g}."
         yield f"The outage of {outage_s:.1f} s was too short to show a hang.{remedy}"
@@ -206,6 +242,8 @@ def ending(command: CommandRecord) -> str:
 
 def _command_failures(application: ApplicationRecord, fault_s: float | None) -> Iterator[str]:
     for name, command in application.commands.items():
+        if application.has_lost_data and command is not application.run:
+            continue
         is_early = fault_s is not None and command.ended_s is not None and command.ended_s < fault_s
         if has_failed(command) or (is_early and command is application.run):
             yield f"the {name} {ending(command)}" + (" before the first fault" if is_early else "")
@@ -229,9 +267,11 @@ def _with_traffic(
     spared = [f"The fault has not reached its {untested}. --key chooses another shard."] if untested else []
     # The standard drill has several faults, which break different nodes.
     remarks, notes = ([], spared) if recording.has_budget else (spared, [])
+    # On an empty server, other work is no surprise.
+    (notes if traffic.has_lost_data else remarks).extend(_remarks(traffic, wait))
     return attrs.evolve(
         judgement,
-        remarks=[*judgement.remarks, *_remarks(traffic, wait), *remarks],
+        remarks=[*judgement.remarks, *remarks],
         notes=[*judgement.notes, *notes],
         has_recovered=not missing,
         outage_s=sum(end_s - start_s for start_s, end_s in outage_periods(traffic)),
@@ -254,7 +294,8 @@ def _remarks(traffic: TrafficRecord, wait: Wait) -> Iterator[str]:
     for excuse in sorted({each.excuse for each in losses if each.excuse}):
         yield f"Its {_listed(each.text for each in losses if each.excuse == excuse)} did not return: {excuse}."
     if new := Comparison(traffic, attrs.evolve(wait, summary=traffic.final)).new_work():
-        yield f"Not tested, because first seen after the fault: {activities_text(new)}. Raise --learn."
+        advice = "" if traffic.has_lost_data else " If that also runs without a fault, raise --learn."
+        yield f"Not tested, because first seen after the fault: {activities_text(new)}.{advice}"
     if len(traffic.before.activities) > ACTIVITIES_MAX:
         yield f"It has more than {ACTIVITIES_MAX} activities. The others were compared only by their kind."
 
@@ -294,14 +335,28 @@ def _cause(application: ApplicationRecord, responses: Responses, missing: Sequen
     if has_crashed or (missing and wait and wait.has_exited):
         return "exited"
     causes = [_cause_of(each, wait, final) for each in missing] if wait else []
+    if traffic.has_lost_data and any(_lacks_data(each.activity) for each in missing):
+        return "lost-data"
     if telling := [each for each in causes if each not in _SILENT]:
         return telling[0]
     # Commands are also missing if the application no longer gets as far as sending them.
     if cause := responses.cause_of_lasting_errors() or min(causes, key=_SILENT.index, default=None):
-        return cause
+        return "stays-away" if cause == "gave-up" and _stays_away(application, responses, missing) else cause
     if application.check is not None and has_failed(application.check) and (cause := _cause_of_wrong_data(final)):
         return cause
     return (responses.cause_of_hangs() or responses.cause_of_errors()) if any(responses.failures()) else None
+
+
+def _lacks_data(activity: Activity) -> bool:
+    return activity.failed_s > activity.worked_s and activity.error in ("NOGROUP", "ERR")
+
+
+def _stays_away(application: ApplicationRecord, responses: Responses, missing: Sequence[Loss]) -> bool:
+    """Return whether all pages work, and nothing shows that a worker has ended."""
+    has_worker = any(each.detail or each.activity.work in (Work.BLOCKING, Work.SUBSCRIPTION) for each in missing)
+    has_crash = application.run is not None and any(map(is_uncaught, find_errors(application.run.output)))
+    pages_work = bool(responses.urls) and all(each.recovery_s is not None for each in responses.urls)
+    return pages_work and not (has_worker or has_crash)
 
 
 def _cause_of_wrong_data(final: Summary) -> str | None:

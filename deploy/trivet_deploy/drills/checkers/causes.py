@@ -1,5 +1,6 @@
 """The likely causes of an application's failure, by their names in JSON. application.py chooses one."""
 
+import textwrap
 from typing import Final
 
 import attrs
@@ -91,8 +92,22 @@ CAUSES: Final = {
     "gave-up": Cause(
         "stops sending commands",
         "Look for a thread that has ended.",
-        "it no longer sends these commands, and the traffic does not show why",
-        "Look in its output for a thread or process that has ended. If this work ends on purpose, use --may-end.",
+        "it no longer sends these commands, and has printed no error",
+        "Look for a thread or process that has ended. If this work only pauses, raise --recovery-timeout. If it ends "
+        "on purpose, use --may-end.",
+    ),
+    "stays-away": Cause(
+        "its pages work, but without Redis",
+        "Circuit breaker? Raise --recovery-timeout.",
+        "its pages work, but it has not sent these commands for as long as the drill has watched",
+        "If it pauses on purpose, as a circuit breaker does, set --recovery-timeout above that pause. Otherwise let "
+        "it connect again.",
+    ),
+    "lost-data": Cause(
+        "needs what the empty server lacks",
+        "Create groups and indexes again.",
+        "it gets errors because the server has returned without its consumer groups, indexes or functions",
+        "Create them again after an error such as NOGROUP. If your server keeps its data, add --set appendonly=yes.",
     ),
     "repeated-write": Cause(
         "repeats a write that has run",
@@ -176,7 +191,17 @@ _IN_SCENARIO: Final = {
         "error.",
     ),
 }
+_AFTER_OWN_ERROR: Final = (
+    "Catch this error, connect again after a pause, and go on. If the work only pauses, raise --recovery-timeout."
+)
+_SUMMARY_MAX: Final = 60
 
 
-def cause_in(scenario: str, name: str) -> Cause:
-    return _IN_SCENARIO.get((scenario, name), CAUSES[name])
+def cause_in(scenario: str, name: str | None, error: str | None) -> Cause | None:
+    """Return the advice for a key of CAUSES. Where the traffic tells little, the application's own `error` does."""
+    if error is not None and name in (None, "gave-up", "exited"):
+        verb = {None: "fails with", "gave-up": "stops after", "exited": "ends with"}[name]
+        remedy = CAUSES[name].remedy if name == "exited" else _AFTER_OWN_ERROR
+        summary = textwrap.shorten(f"{verb} {error}", _SUMMARY_MAX, placeholder="...")
+        return Cause(summary, "Catch this error, and reconnect.", f"it {verb} this error: {error}", remedy)
+    return None if name is None else _IN_SCENARIO.get((scenario, name), CAUSES[name])

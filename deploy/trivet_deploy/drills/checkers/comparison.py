@@ -48,6 +48,7 @@ _PHASE_SLOWDOWN: Final = 2
 _TAKER_IDLE_S: Final = 2.0
 # The rate of jobs varies with the machine's load, but falls below this share if a third of the workers are gone.
 _RATE_SHARE: Final = 0.7
+_WILDCARD: Final = re.compile(r"[?[]")
 _WORD: Final = re.compile(r"[A-Za-z*]+")
 
 _Found = TypeVar("_Found")
@@ -131,7 +132,9 @@ class Comparison:
         self.others = [each for each in self.latest.values() if each.id not in steady and each.work is not Work.PINGS]
 
     def losses(self) -> list[Loss]:
-        required = (each for each in self.traffic.expected if not may_end(each, self.traffic.may_end))
+        # A connection to a replica fails its next user, however rare the write that has shown it.
+        compared = (*self.traffic.expected, *(each for each in self.others if each.on_replica))
+        required = (each for each in compared if not may_end(each, self.traffic.may_end))
         cases = (Case(self, each, self.latest.get(each.id, each)) for each in required)
         return [loss for each in cases if (loss := _loss(each)) is not None]
 
@@ -140,8 +143,8 @@ class Comparison:
 
     def new_work(self) -> list[Activity]:
         """Return what has first appeared after the fault, unless it is known work in a new shard or with a new name."""
-        known = {(each.text, each.database) for each in self.before.values()}
-        new = (each for each in self.others if (each.text, each.database) not in known and each.successes)
+        new = (each for each in self.others if each.successes and each.id not in self.before)
+        new = (each for each in new if not any(_is_alike(old, each) for old in self.before.values()))
         return [each for each in new if not any(_is_renamed(old, each) for old in self.traffic.expected)]
 
     def works(self, activity: Activity) -> bool:
@@ -193,7 +196,7 @@ def _loss(case: Case) -> Loss | None:
         return None
     for rule in LOSSES:
         if lack := rule.find(case):
-            return Loss(case.now, rule, lack.detail, lack.cause, None if rule.find is lost_setting else _excuse(case))
+            return Loss(case.now, rule, lack.detail, lack.cause, _excuse(case) if rule.find not in _FACTS else None)
     return None
 
 
@@ -218,20 +221,33 @@ def renamed(case: Case) -> bool:
     comparison, old = case.comparison, case.old
     # A new key of the same pattern, such as a new session, can be in a shard that the application has used before.
     new = (
-        each for each in comparison.others if each.id not in comparison.before or (each.name == old.name and old.keys)
+        each for each in comparison.others if each.id not in comparison.before or (_is_alike(old, each) and old.keys)
     )
     return not comparison.works(case.now) and any(
         _is_renamed(old, each) and comparison.works(each) and len(each.waiters) >= case.old_waiters for each in new
     )
 
 
+def _is_alike(first: Activity, second: Activity) -> bool:
+    """Return whether the two differ only in their shards, or in how much of an ID has become `*`.
+
+    A random token can begin like a word. So `sess:VKLP_*` is one of `sess:*`.
+    """
+    if (first.work, first.command, first.database) != (second.work, second.command, second.database):
+        return False
+    general, special = sorted((first.name, second.name), key=len)
+    return general == special or ("*" in special and fnmatchcase(special, _WILDCARD.sub(r"[\g<0>]", general)))
+
+
 def _is_renamed(old: Activity, new: Activity) -> bool:
-    """Return whether the two differ only in their shards, or wait for names that differ in one word."""
+    """Return whether the two are alike, or wait for names that differ in one word."""
+    if _is_alike(old, new):
+        return True
     old_words, new_words = _WORD.findall(old.name), _WORD.findall(new.name)
     if (old.command, old.database, len(old_words)) != (new.command, new.database, len(new_words)):
         return False
     changed = [first for first, second in zip(old_words, new_words, strict=True) if first != second]
-    return new.name == old.name or (bool(new.waiters) and len(changed) <= 1)
+    return bool(new.waiters) and len(changed) <= 1
 
 
 # Losses.
@@ -239,6 +255,11 @@ def _is_renamed(old: Activity, new: Activity) -> bool:
 
 def silent(case: Case) -> Lack | None:
     return None if case.comparison.works(case.now) else Lack()
+
+
+def kept_replica(case: Case) -> Lack | None:
+    count = case.now.on_replica
+    return Lack(f"on {count} connection{'s' * (count > 1)} kept after READONLY", "old-primary") if count else None
 
 
 def lost_setting(case: Case) -> Lack | None:
@@ -302,6 +323,12 @@ def full_cache(case: Case) -> bool:
     return all(each.missed_s <= max(case.wait.since_s, case.now.worked_s) for each in reads)
 
 
+def lost_data(case: Case) -> bool:
+    # An earlier excuse would end the wait before a slow client has got its errors.
+    is_late = case.wait.has_exited or case.comparison.waited_s >= case.wait.timeout_s - _GRACE_S
+    return case.comparison.traffic.has_lost_data and is_late and case.now.failed_s < case.now.worked_s
+
+
 def next_phase(case: Case) -> bool:
     working = {each.id for each in case.working if each.work is not Work.BLOCKING}
     later = (each for each in case.comparison.others if each.id in working and each.first_s >= case.now.worked_s)
@@ -317,6 +344,7 @@ ENDINGS: Final = (
 )
 LOSSES: Final = (
     Rule("silent", silent, "no request has succeeded since the fault, or a refusal has followed it"),
+    Rule("kept-replica", kept_replica, "a connection to the endpoint is still open after its READONLY"),
     Rule("lost-setting", lost_setting, "its new connection lacks a setting that the old ones always had"),
     Rule("fewer-waiters", fewer_waiters, "fewer connections block or subscribe than before"),
     Rule("fewer-workers", fewer_workers, "fewer connections take from the queue, and they take less than before"),
@@ -326,4 +354,7 @@ EXCUSES: Final = (
     Rule("rare", rare, "too rare to judge"),
     Rule("full-cache", full_cache, "the cache no longer misses"),
     Rule("next-phase", next_phase, "other work has followed"),
+    Rule("lost-data", lost_data, "the data that it needs may be gone"),
 )
+# These losses do not rest on silence, and so have no excuse.
+_FACTS: Final = (kept_replica, lost_setting)

@@ -103,7 +103,7 @@ class Findings:
     @property
     def advice(self) -> list[str]:
         """Return a line each for the likely cause of the application's failure and its remedy, if they are known."""
-        if self.application is None or self.application.cause is None:
+        if self.application is None or self.application.explanation is None:
             return []
         return [f"likely cause: {self.application.explanation}", f"remedy: {self.application.remedy}"]
 
@@ -118,8 +118,7 @@ class Findings:
                 return Headline(Severity.NOT_RECOVERED, "not healed", "the servers do not serve all keys", _SEE_REPORT)
             return Headline(Severity.WRONG_DATA, self.anomalies[0], "the servers, not the application", _SEE_REPORT)
         severity, harm = _harm(judgement, record)
-        if judgement.cause is not None:
-            cause = cause_in(self.recording.scenario, judgement.cause)
+        if cause := cause_in(self.recording.scenario, judgement.cause, judgement.own_error):
             return Headline(severity, harm, cause.summary, cause.hint)
         return Headline(severity, harm, *_WITHOUT_VERDICT.get(judgement.result, (judgement.failures[0], _SEE_REPORT)))
 
@@ -157,13 +156,19 @@ def _harm(judgement: Judgement, record: ApplicationRecord) -> tuple[Severity, st
         return Severity.NO_VERDICT, str(judgement.result)
     run, check, wait = record.run, record.check, record.traffic.wait if record.traffic else None
     has_exited = run is not None and not run.was_stopped and has_failed(run) and not run.timed_out
+    check = None if record.has_lost_data else check
     is_out = judgement.has_recovered is False or any(each.recovery_s is None for each in judgement.urls)
     failed = sum(bool(each.error) for each in record.probes)
     harms = [
         (has_exited or judgement.cause == "exited", Severity.EXITED, "exited"),
-        (is_out, Severity.NOT_RECOVERED, f"not back in {wait.timeout_s:g} s" if wait else "not back"),
+        (
+            is_out and judgement.cause != "stays-away",
+            Severity.NOT_RECOVERED,
+            f"not back in {wait.timeout_s:g} s" if wait else "not back",
+        ),
         (check is not None and has_failed(check), Severity.WRONG_DATA, "check failed"),
         (any(each.hangs for each in judgement.urls), Severity.HUNG, f"hung for {record.probe_timeout_s:g}+ s"),
+        (is_out, Severity.ERRORS, f"away for {wait.timeout_s if wait else 0:g}+ s"),
         (True, Severity.ERRORS, f"{failed} error{'s' * (failed != 1)}" if failed else "errors"),
     ]
     return next((severity, text) for applies, severity, text in harms if applies)

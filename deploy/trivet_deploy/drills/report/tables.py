@@ -122,10 +122,12 @@ def budget_cells(findings: Findings) -> dict[str, str]:
     slowest = delay_text(max(each.slowest_ms for each in phases)) if phases else ""
     has_recovered = judgement.has_recovered is not False and None not in recoveries_s
     longest_s = max((each for each in recoveries_s if each is not None), default=None)
+    wait = application.traffic.wait if application and application.traffic else None
+    unseen = f"over {wait.timeout_s:g} s" if wait and not wait.has_exited else "never"
     return {
         "errors": f"{sum(each.failed for each in phases)} of {sum(each.probes for each in phases)}" if phases else "",
         "slowest": "hangs" if any(each.hangs for each in judgement.urls) else slowest,
-        "recovery": "never" if not has_recovered else "" if longest_s is None else f"{longest_s:.1f} s",
+        "recovery": unseen if not has_recovered else "" if longest_s is None else f"{longest_s:.1f} s",
     }
 
 
@@ -169,6 +171,7 @@ def _problems(findings: Findings) -> list[str]:
         f"application {application.result}": application.failures,
         # The next request can equal one that has failed, so this is only a hint.
         "writes sent again": application.resent_writes and not findings.recording.has_budget,
+        **dict.fromkeys(application.excesses, True),
         "only partly tested": application.remarks and not application.failures,
     }
     # The standard drill is about the application. The servers matter only if they fail the drill.

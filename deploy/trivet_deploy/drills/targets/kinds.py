@@ -42,6 +42,7 @@ class TargetKind:
     def abilities(self) -> Ability:
         """What a scenario can ask of these servers."""
         shape, is_local = self.layout.shape, not self.in_docker
+        has_files = self._chosen.get("appendonly") == "yes" or self._chosen.get("save", "").strip('"')
         conditions = {
             Ability.CLUSTER: shape.primaries > 1,
             Ability.SENTINELS: shape.sentinels > 0,
@@ -54,6 +55,7 @@ class TargetKind:
             Ability.MAJORITY: shape.sentinels >= _VOTERS_MIN,
             Ability.PEERS: shape.node_count + shape.sentinels > 1,
             Ability.ENDPOINT: self.layout.endpoint,
+            Ability.VOLATILE: is_local and shape.node_count == 1 and not has_files,
         }
         return Ability(sum(ability.value for ability, holds in conditions.items() if holds))
 
@@ -64,11 +66,15 @@ class TargetKind:
 
     def obstacle(self, settings: Mapping[str, str], needs: Ability) -> str:
         """Return why a scenario with these settings and needs cannot run, or an empty text."""
-        chosen = {name.strip().lower(): value.lower() for name, value in self.layout.settings.items()}
         for name, value in self._adapted(settings).items():
-            if chosen.get(name, value) != value:
+            if self._chosen.get(name, value) != value:
                 return f"the scenario needs {name} {value}, and --set changes that"
         return missing_ability(self, needs)
+
+    @property
+    def _chosen(self) -> dict[str, str]:
+        """The settings of --set."""
+        return {name.strip().lower(): value.lower() for name, value in self.layout.settings.items()}
 
     def _adapted(self, settings: Mapping[str, str]) -> Mapping[str, str]:
         return {**settings, "appendonly": "yes"} if self.layout.sync else settings
@@ -102,6 +108,7 @@ MISSING = {
     Ability.MAJORITY: "it has fewer than three sentinels, so the others are no majority if one fails",
     Ability.PEERS: "it has only one server",
     Ability.ENDPOINT: "it has no endpoint. Add --endpoint",
+    Ability.VOLATILE: "its data survive a restart. Use --no-cluster --replicas 0, and set neither appendonly nor save",
 }
 
 

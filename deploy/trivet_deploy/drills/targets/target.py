@@ -37,6 +37,7 @@ class Ability(Flag):
     MAJORITY    so many sentinels that a majority remains without one of them
     PEERS       more than one server
     ENDPOINT    one address that follows the primary
+    VOLATILE    a single node, for which the user has asked for no files
     """
 
     NONE = 0
@@ -51,6 +52,7 @@ class Ability(Flag):
     MAJORITY = auto()
     PEERS = auto()
     ENDPOINT = auto()
+    VOLATILE = auto()
 
 
 @attrs.frozen

@@ -42,7 +42,7 @@ def test_a_target_says_why_it_cannot_run_a_scenario(target: str, scenario: str, 
 
 @pytest.mark.linux("a full disk")
 def test_trivet_processes_can_run_every_scenario() -> None:
-    needs = {scenario.needs & ~(Ability.CLOCK | Ability.ENDPOINT) for scenario in SCENARIOS.values()}
+    needs = {scenario.needs & ~(Ability.CLOCK | Ability.ENDPOINT | Ability.VOLATILE) for scenario in SCENARIOS.values()}
     assert {missing_ability(TARGETS["processes"], each) for each in needs} == {""}
 
 
@@ -95,7 +95,8 @@ def planned(monkeypatch: pytest.MonkeyPatch):
         ("--cluster", "kill-seed-node kill-primary pause-primary planned-failover"),
         ("--target no-cluster", "kill-primary-and-sentinel pause-primary planned-failover"),
         ("--no-cluster --sentinels 1", "kill-primary pause-primary planned-failover"),
-        ("--no-cluster --replicas 0", "restart-everything pause-everything"),
+        ("--no-cluster --replicas 0", "restart-everything pause-everything restart-empty"),
+        ("--no-cluster --replicas 0 --set appendonly=yes", "restart-everything pause-everything"),
     ],
 )
 def test_the_standard_drill_has_the_faults_of_its_layout(planned, layout: str, names: str) -> None:

@@ -55,7 +55,7 @@ def test_a_client_that_gives_up_fails_only_when_connections_are_refused(tmp_path
         ("keeps-replica", "endpoint-read-only", f"--outage 4 {only(['endpoint-read-only'], ENDPOINT)}"),
         ("no-timeout", "endpoint-silent", only(["endpoint-silent"], ENDPOINT)),
         ("one-seed", "kill-seed-node", f"--outage 4 --cluster {only(['kill-seed-node'], CLUSTER)}"),
-        ("no-timeout", "pause-everything", "--no-cluster --replicas 0 --skip restart-everything"),
+        ("no-timeout", "pause-everything", "--no-cluster --replicas 0 --skip restart-everything --skip restart-empty"),
     ],
 )
 def test_a_bug_fails_its_fault(bug, fault, options, tmp_path):
@@ -70,7 +70,9 @@ def test_a_bug_fails_its_fault(bug, fault, options, tmp_path):
         ("", ENDPOINT),
         (f"--cluster {only(CLUSTER[:1], CLUSTER)}", CLUSTER[:1]),
         pytest.param(
-            "--no-cluster --replicas 0", ["restart-everything", "pause-everything"], marks=pytest.mark.nightly
+            "--no-cluster --replicas 0",
+            ["restart-everything", "pause-everything", "restart-empty"],
+            marks=pytest.mark.nightly,
         ),
     ],
 )

@@ -370,7 +370,10 @@ async def test_an_option_excuses_work_that_ends(autojump_clock, world, pattern, 
 
 async def test_fast_work_is_learned_soon_and_later_work_is_named(autojump_clock, world):
     world.thread(lambda call: call("GET old" if world.fault_s else "PING"))
-    assert (await world.drill()).remarks == ["Not tested, because first seen after the fault: GET old. Raise --learn."]
+    remark = (
+        "Not tested, because first seen after the fault: GET old. If that also runs without a fault, raise --learn."
+    )
+    assert (await world.drill()).remarks == [remark]
     assert world.fault_s < LEARN_S + 2
 
 

@@ -195,21 +195,14 @@ class Site:
         self.waiting -= 1
         return Response(status)
 
-    async def probe(self, seconds, *arguments):
+    async def probe(self, seconds):
         stop = trio.Event()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self.prober.run, stop, *arguments)
+            nursery.start_soon(self.prober.run, stop)
             await trio.sleep(seconds)
             at_the_end = list(self.record.probes)
             stop.set()
         return at_the_end
-
-
-@pytest.mark.parametrize(("may_hide_errors", "most_waiting"), [(True, 5), (False, 1)])
-async def test_probes_leave_in_groups_only_while_a_pool_may_hide_errors(autojump_clock, may_hide_errors, most_waiting):
-    site = Site(lambda _: (0.01, 200), ["/"])
-    await site.probe(1.95, lambda: may_hide_errors)
-    assert (site.most_waiting, len(site.record.probes)) == (most_waiting, 20)
 
 
 async def test_probes_leave_although_an_earlier_one_hangs(autojump_clock):

@@ -2,6 +2,7 @@
 
 import json
 import random
+from itertools import accumulate
 from xml.etree import ElementTree
 
 import attrs
@@ -13,7 +14,17 @@ from trivet_deploy.drills.application.runner import without_passwords
 from trivet_deploy.drills.application.watcher import OWN_NAME, GapMeter, Watcher
 from trivet_deploy.drills.checkers.findings import evaluate
 from trivet_deploy.drills.recorder import Recorder
-from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Gap, Probe, Recording, TrafficRecord, Wait
+from trivet_deploy.drills.recording import (
+    ApplicationRecord,
+    CommandRecord,
+    Gap,
+    Line,
+    Probe,
+    Recording,
+    Tally,
+    TrafficRecord,
+    Wait,
+)
 from trivet_deploy.drills.report.files import Report
 from trivet_deploy.drills.report.junit import JUnitFile
 from trivet_deploy.drills.report.tables import verdict
@@ -49,8 +60,8 @@ class Drill:
         self.traffic = Traffic(LAYOUT, clock or (lambda: self.now_s))
         self.record = TrafficRecord()
 
-    def connect(self, port, *exchanges):
-        watch = Watch(self.traffic, port)
+    def connect(self, port, *exchanges, by_endpoint=False):
+        watch = Watch(self.traffic, port, by_endpoint)
         self.talk(watch, *exchanges)
         return watch
 
@@ -170,6 +181,147 @@ def test_a_process_that_recovers_does_not_hide_one_that_writes_to_a_replica(dril
     drill.connect(NEW, SET)
     drill.wait(0.1)
     assert drill.findings().application.cause == "old-primary"
+
+
+@pytest.mark.parametrize("write", ["SET b 1", "DEL rare"])
+@pytest.mark.parametrize(
+    ("by_endpoint", "closes", "cause"), [(True, False, "old-primary"), (True, True, None), (False, False, None)]
+)
+def test_a_good_connection_does_not_hide_one_that_has_got_readonly(drill, write, by_endpoint, closes, cause):
+    stale = drill.connect(OLD, SET, by_endpoint=by_endpoint)
+    drill.fault(closes=False)
+    drill.talk(stale, (write, "-READONLY no"), GET)
+    drill.connect(NEW, SET, by_endpoint=by_endpoint)
+    if closes:
+        stale.ended(by_client=True)
+    drill.wait()
+    findings = drill.findings()
+    assert (findings.passed, findings.application.cause) == (cause is None, cause)
+
+
+def transaction(*results):
+    queued = [(request, "+QUEUED") for request in ("SELECT 0", "GET b", "EVALSHA f 1 b")]
+    refused = [("MULTI", "-ERR nested"), ("WATCH b", "-ERR inside MULTI")]
+    return [("MULTI", "+OK"), *refused, *queued, ("EXEC", "\r\n".join(["*3", "+OK", *results]))]
+
+
+@pytest.mark.parametrize(
+    ("results", "errors", "missing"),
+    [
+        (["$4\r\n\r\n-x", "*1\r\n:1"], {}, []),
+        (["$1\r\nx", "-NOSCRIPT no"], {"NOSCRIPT": 1}, ["script f b"]),
+        (["-WRONGTYPE no", "-NOSCRIPT no"], {"WRONGTYPE": 1, "NOSCRIPT": 1}, ["GET b", "script f b"]),
+    ],
+)
+def test_an_error_in_the_reply_of_exec_belongs_to_its_command(drill, results, errors, missing):
+    drill.connect(OLD, *transaction("_", ":1"))
+    drill.fault()
+    drill.connect(NEW, *transaction(*results))
+    drill.wait()
+    judgement = drill.findings().application
+    assert (judgement.errors, [each.name for each in judgement.missing]) == (errors, missing)
+
+
+@pytest.mark.parametrize(
+    ("after", "has_lost_data", "cause"),
+    [
+        ([], True, None),
+        ([], False, "gave-up"),
+        ([("XACK b g 1", "-NOGROUP no")], True, "lost-data"),
+        ([("XACK b g 1", "-ERR no such key")], True, "lost-data"),
+        ([("XACK b g 1", "-NOGROUP no"), ("XACK b g 1", ":0")], True, None),
+    ],
+)
+def test_after_an_empty_restart_only_errors_count_against_work_that_has_ended(drill, after, has_lost_data, cause):
+    drill.connect(OLD, ("XACK b g 1", ":1"))
+    drill.fault()
+    drill.record.has_lost_data = has_lost_data
+    drill.connect(NEW, *after)
+    drill.wait(10)
+    findings = drill.findings(check=CommandRecord("check", int(has_lost_data), 9))
+    assert (verdict(findings), findings.application.cause) == ("application failed" if cause else "passed", cause)
+
+
+@pytest.mark.parametrize(
+    ("resets", "probe_rate", "is_hasty"), [(400, None, True), (250, None, False), (400, 10, False), (900, 10, True)]
+)
+def test_retries_without_a_pause_get_a_but(drill, resets, probe_rate, is_hasty):
+    drill.connect(OLD, SET)
+    drill.fault()
+    for _ in range(resets):
+        drill.connect(OLD, by_endpoint=True).ended(by_client=False)
+    drill.connect(NEW, SET)
+    drill.wait()
+    findings = drill.findings(probe_rate=probe_rate)
+    assert verdict(findings) == "passed" + ", but retries without a pause" * is_hasty
+    assert any(f"{resets} failed attempts in 5 s" in each for each in findings.application.notes) == is_hasty
+
+
+@pytest.mark.parametrize(
+    ("writes", "later_rate", "is_multiplied"),
+    [
+        pytest.param([30, 60, 60, 60], 10, True, id="twice"),
+        pytest.param([30, 45, 45, 45], 10, False, id="half as many more"),
+        pytest.param([30, 200, 60, 30], 10, False, id="a backlog"),
+        pytest.param([9, 18, 18, 18], 10, False, id="too few"),
+        pytest.param([200, 400, 400, 400], 10, False, id="a loop"),
+        pytest.param([30, 30, 30, 30], 5, False, id="a timer beside fewer probes"),
+    ],
+)
+def test_writes_that_stay_multiplied_get_a_but(drill, writes, later_rate, is_multiplied):
+    drill.connect(OLD, SET)
+    drill.fault()
+    drill.connect(NEW, SET)
+    drill.wait()
+    counts = accumulate([1, writes[0], 0, *writes[1:]])
+    drill.record.tallies = [Tally(3 * number, {"SET b": count}) for number, count in enumerate(counts)]
+    times_s = [each / 10 for each in range(60)] + [6 + each / later_rate for each in range(9 * later_rate)]
+    findings = drill.findings(probes=[Probe(each, each + 0.01) for each in times_s], probe_rate=10)
+    assert verdict(findings) == "passed" + ", but writes multiplied" * is_multiplied
+
+
+@pytest.mark.parametrize(
+    ("printed", "reply", "probes", "cause", "explanation"),
+    [
+        ("", None, [], "gave-up", "it no longer sends these commands, and has printed no error"),
+        ("", "-READONLY no", [], "gave-up", "it stops after this error: READONLY"),
+        ("12:00 rq.ReadOnlyError: no", None, [], "gave-up", "it stops after this error: ReadOnlyError: no"),
+        ("ReadOnlyError: no", None, [Probe(1, 2)], "stays-away", "its pages work, but it has not sent these"),
+        ("Uncaught OSError: \a", None, [Probe(1, 2)], "gave-up", "it stops after this error: OSError: \\x07"),
+    ],
+)
+def test_the_cause_of_silence_is_what_the_application_has_shown(drill, *, printed, reply, probes, cause, explanation):
+    drill.connect(OLD, SET)
+    drill.fault()
+    if reply:
+        drill.connect(OLD, ("SET b 1", reply)).ended(by_client=True)
+    drill.traffic.totals.connected_s.clear()
+    drill.wait(20)
+    judgement = drill.findings(run=attrs.evolve(STOPPED, output=[Line(2, printed)]), probes=probes).application
+    assert (judgement.cause, judgement.explanation[: len(explanation)]) == (cause, explanation)
+    assert "--recovery-timeout" in judgement.remedy
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_new"),
+    [
+        ("sess:7bQx", "sess:VKLP_7bQx", False),
+        ("sess:VKLP_7bQx", "sess:7bQx", False),
+        ("sess:7bQx", "sess:ab/7bQx", False),
+        ("sess:7bQx", "sess:count", True),
+        ("sess:7bQx", "user:7bQx", True),
+    ],
+)
+def test_a_token_that_begins_like_a_word_is_no_new_work(drill, before, after, is_new):
+    drill.connect(OLD, (f"SET {{b}}{before} 1", "+OK"))
+    drill.fault()
+    drill.connect(NEW, (f"SET {{b}}{after} 1", "+OK"))
+    drill.wait()
+    findings = drill.findings()
+    assert (verdict(findings), bool(findings.application.remarks)) == (
+        "application failed" if is_new else "passed",
+        is_new,
+    )
 
 
 def test_a_cache_that_has_become_full_passes(drill):
