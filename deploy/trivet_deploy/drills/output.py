@@ -15,14 +15,16 @@ import attrs
 from trivet_deploy.drills.recording import Line
 
 _ERROR: Final = re.compile(
-    r"(?i:(error|exception)\b|\b(panic|fatal|failed|refused|timed out|i/o timeout|broken pipe|reset by peer))"
+    r"(?i:(error|exception)\b|\b(panic|fatal|critical|failed|refused|timed out|i/o timeout|broken pipe|reset by peer))"
     r"|(?i:connection (is |was )?(lost|closed))|\b(ERR|EOF|ECONN\w+|EPIPE|READONLY|NOSCRIPT|NOAUTH|CLUSTERDOWN)\b"
 )
 _FRAME: Final = re.compile(r"\s|$|#\d+ |Stack trace:|goroutine \d|Caused by: ")
 # After these lines, the error is still to come.
 _OPENING: Final = re.compile(r"Traceback \(most|Exception in thread [^\"]*:$|terminated with exception|^Process \S+:$")
 _CHAINED: Final = re.compile(r"During handling of the above|The above exception was")
-_UNCAUGHT: Final = re.compile(r"(?im)exception in thread|terminated with exc|^process \S+:$|uncaught|unhandled|panic")
+_UNCAUGHT: Final = re.compile(
+    r"(?im)exception in thread|terminated with exc|^process \S+:$|uncaught|unhandled|panic|\bcritical\b"
+)
 _STOPPED_BY_DRILL: Final = re.compile(r"SIGTERM|SystemExit")
 _CLASS: Final = re.compile(r"\b[A-Z]\w+(Error|Exception)[:(].*")
 _MESSAGE_MAX: Final = 120
@@ -87,6 +89,9 @@ def _errors(output: Sequence[Line]) -> Iterator[PrintedError]:
         elif _FRAME.match(line.text):
             if error or trace:
                 trace.append(line.text)
+        elif error and not trace and line.text.startswith("Traceback (most"):
+            # A logger has only announced the error, which follows the frames.
+            trace, error = [error.text, line.text], None
         else:
             if error:
                 yield PrintedError(error, trace)

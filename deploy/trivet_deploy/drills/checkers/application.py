@@ -192,7 +192,7 @@ def _own_error(recording: Recording, application: ApplicationRecord, missing: Se
         # Errors during the outage are expected, and explain neither a failed check nor a failed load.
         is_broken = application.has_probe_timed_out or (has_failed(run) and not run.was_stopped)
         line = likely_error(errors, min(recording.fault_s or 0, run.ended_s or math.inf)) if is_broken else None
-        return line and printable(message_of(line))
+        return None if line is None else printable(message_of(line))
     stopped = [_missing(each, traffic.wait, traffic.offset_s) for each in missing]
     printed = (message_of(line) for each in stopped if (line := likely_error(errors, each.stopped_s, each.name)))
     replies = (each.activity.error for each in missing if each.activity.failed_s > each.activity.worked_s)

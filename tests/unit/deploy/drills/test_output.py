@@ -21,6 +21,10 @@ job 7 is done
     raise ConnectionError(text)
 =>redis.exceptions.ConnectionError: Error 111""",
     "python, any class": 'Traceback (most recent call last):\n  File "app.py", line 9\n=>queue.Empty',
+    "python, logged": """Worker 8c97: found an unhandled exception, quitting...
+Traceback (most recent call last):
+  File "worker.py", line 9, in work
+=>redis.exceptions.ResponseError: UNBLOCKED force unblock""",
     "ruby": """#<Thread:0x01 app.rb:4 run> terminated with exception (report_on_exception is true):
 =>client.rb:3:in `io': Connection lost (ECONNRESET) (Redis::ConnectionError)
         from app.rb:5:in `block in <main>'""",
@@ -51,6 +55,12 @@ def test_each_activity_gets_its_own_error():
 
 def test_a_lasting_error_counts_for_more_than_the_first_one():
     assert shown("8:01 error: EOF\n8:02 error: READONLY\n8:03 error: READONLY") == "8:02 error: READONLY"
+
+
+def test_the_error_that_stops_a_worker_counts_for_more_than_those_that_it_survived():
+    trace = 'Traceback (most recent call last):\n  File "app.py", line 9\n'
+    survived = f"ERROR cannot fetch\n{trace}ConnectionError: refused\n"
+    assert shown(f"{survived * 3}CRITICAL stopping\n{trace}GroupError: gone") == "GroupError: gone"
 
 
 def test_nothing_else_is_blamed():
