@@ -7,7 +7,6 @@ from typing import Any, Final
 import attrs
 import click
 import trio
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
 from trivet_deploy.admin.monitoring import report
 from trivet_deploy.admin.monitoring.comparison.walk import compare_data
@@ -15,6 +14,7 @@ from trivet_deploy.admin.monitoring.monitor import open_monitor
 from trivet_deploy.admin.monitoring.views import colored
 from trivet_deploy.admin.queries.connection import SERVER_ERRORS, describe
 from trivet_deploy.cli.monitor_options import Target, choose_target, ignore_option, target_options
+from trivet_deploy.meter import Meter
 from trivet_deploy.model import health
 from trivet_deploy.model.health import CRITICAL, OK, WARNING
 from trivet_deploy.model.info import (
@@ -90,11 +90,16 @@ async def _sample(target: Target, with_data: bool, pause_ms: int) -> FleetSample
 
 async def _compare(sample: FleetSample, target: Target, pause_ms: int) -> list[Comparison]:
     total = sum(sum(key_counts(node.info).values()) * len(sample.replicas_of(node)) for node in sample.owners)
-    console = Terminal(stderr=True)
-    columns = ("Comparing keys", BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
-    with Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as progress:
-        task = progress.add_task("", total=total)
-        return await compare_data(sample, target.options, pause_ms, lambda keys: progress.advance(task, keys))
+    done = 0
+
+    def advance(keys: int) -> None:
+        nonlocal done
+        done += keys
+        meter.show("Comparing", done, max(done, total), "keys")
+
+    with Meter(Terminal(stderr=True)) as meter:
+        advance(0)
+        return await compare_data(sample, target.options, pause_ms, advance)
 
 
 def _show(sample: FleetSample, findings: list[health.Finding]) -> None:

@@ -91,6 +91,7 @@ def execute(operation: Operation, options: Options) -> None:
     console = Terminal(stderr=options.as_json)
     display = ProgressDisplay(console)
     cluster = options.open_cluster(operation.entry, display.note)
+    cluster.meter = display.meter
     proposal = _run_until_signal(cluster, partial(operation.propose, cluster))
     if proposal is None:
         raise SystemExit(_INTERRUPTED)
@@ -101,7 +102,7 @@ def execute(operation: Operation, options: Options) -> None:
     is_due = not (proposal.is_empty or options.dry_run)
     if is_due:
         _confirm(options)
-        with display:
+        with display.meter:
             done = _run_until_signal(cluster, partial(_return_true, operation.run, cluster, proposal.costs, display))
         if not done:
             display.note(f"interrupted after {display.moved} slots. The same command continues from here")

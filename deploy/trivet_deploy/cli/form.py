@@ -11,8 +11,9 @@ from trivet_deploy.admin.cluster.formation import Layout, Member, Progress
 from trivet_deploy.admin.cluster.upkeep import Upkeep
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
 from trivet_deploy.cli.directory_options import errors_shown
+from trivet_deploy.meter import Meter
 from trivet_deploy.signals import until_signal
-from trivet_deploy.tables import echo
+from trivet_deploy.tables import Terminal, echo
 
 
 @click.command("form")
@@ -62,7 +63,7 @@ def form_command(
     layout = _layout(nodes, len(nodes) - 1 if no_cluster else replicas, sentinels)
     layout = attrs.evolve(layout, is_cluster=not no_cluster, options=client_options(**connection))
     if not watch:
-        layout = attrs.evolve(layout, progress=Progress(partial(echo, err=True)))
+        layout = attrs.evolve(layout, progress=Progress(partial(echo, err=True), meter=Meter(Terminal(stderr=True))))
     upkeep = Upkeep(layout, None if discover is None else address_of(discover), spread, echo)
     with errors_shown():
         trio.run(partial(_watch_until_signal, upkeep) if watch else upkeep.run_once, timeout_s)

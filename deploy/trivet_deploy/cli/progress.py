@@ -1,18 +1,14 @@
 """Shows the progress of the commands that read or write all data, on the standard error stream."""
 
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Final, TypeVar
+from typing import TypeVar
 
 import trio
-from rich.filesize import decimal
-from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColumn
 
 from trivet_deploy.admin.backup.reporting import Reporter
+from trivet_deploy.meter import Meter
 from trivet_deploy.tables import Terminal
-
-_LINE_EVERY_S: Final = 5.0
 
 T = TypeVar("T")
 
@@ -21,10 +17,8 @@ T = TypeVar("T")
 def shown_progress(*, is_brief: bool = False) -> Iterator[Reporter]:
     """`is_brief`: without a terminal, a step that ends quickly prints nothing."""
     console = Terminal(stderr=True, highlight=False, soft_wrap=True)
-    columns = ("{task.description}", BarColumn(), DownloadColumn(), TimeRemainingColumn())
-    progress = Progress(*columns, console=console, transient=True, disable=not console.is_terminal)
-    with progress:
-        yield _Display(progress, _LINE_EVERY_S if is_brief else 0.0)
+    with Meter(console) as meter:
+        yield _Display(console, meter, is_brief)
 
 
 async def run_blocking(work: Callable[[Reporter], T], reporter: Reporter) -> T:
@@ -34,6 +28,7 @@ async def run_blocking(work: Callable[[Reporter], T], reporter: Reporter) -> T:
 
 class _Cancelling:
     def __init__(self, reporter: Reporter) -> None:
+        self.meter = reporter.meter
         self._reporter = reporter
 
     def begin(self, step: str, total_bytes: int | None) -> None:
@@ -48,26 +43,24 @@ class _Cancelling:
 
 
 class _Display:
-    """A progress bar on a terminal. Elsewhere, a line every few seconds."""
-
-    def __init__(self, progress: Progress, first_line_after_s: float) -> None:
-        self._first_line_after_s = first_line_after_s
-        self._progress = progress
-        self._task = progress.add_task("Starting", total=None)
-        self._next_line_s = 0.0
+    def __init__(self, console: Terminal, meter: Meter, is_brief: bool) -> None:
+        self.meter = meter
+        self._console = console
+        self._is_brief = is_brief
+        self._step = ""
+        self._done_bytes = 0
+        self._total_bytes: int | None = None
 
     def begin(self, step: str, total_bytes: int | None) -> None:
-        self._progress.remove_task(self._task)
-        self._task = self._progress.add_task(step, total=total_bytes)
-        self._next_line_s = time.monotonic() + self._first_line_after_s
+        self._step, self._done_bytes, self._total_bytes = step, 0, total_bytes
+        self.meter.hide()
+        self.meter.show(step, 0, total_bytes)
+        if not self._is_brief:
+            self.meter.hurry()
 
     def advance(self, size_bytes: int) -> None:
-        self._progress.advance(self._task, size_bytes)
-        if self._progress.disable and time.monotonic() >= self._next_line_s:
-            self._next_line_s = time.monotonic() + _LINE_EVERY_S
-            (task,) = self._progress.tasks
-            total = f" of {decimal(int(task.total))}" if task.total else ""
-            self.notify(f"{task.description}: {decimal(int(task.completed))}{total}")
+        self._done_bytes += size_bytes
+        self.meter.show(self._step, self._done_bytes, self._total_bytes)
 
     def notify(self, text: str) -> None:
-        self._progress.console.print(text)
+        self._console.print(text)

@@ -8,6 +8,7 @@ import attrs
 
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
+from trivet_deploy.meter import Meter
 from trivet_deploy.tables import key_text, printable
 from trivet_node.replication.snapshot_parser import SnapshotError
 from trivet_wire.addresses import Address
@@ -40,6 +41,9 @@ class TemporaryError(BackupError):
 
 
 class Reporter(Protocol):
+    # For work that a step waits for.
+    meter: Meter
+
     def begin(self, step: str, total_bytes: int | None) -> None:
         """Start a step. None: its size is not known."""
 

@@ -17,6 +17,7 @@ replacement   takes nodes back that have lost their data
 placement     chooses shards and roles by hosts and zones; no I/O
 plan          chooses the slots to move; no I/O
 costs         measures the slots: keys, memory or load
+transfers     how far a node is with loading or copying
 atomic        moves slots by CLUSTER MIGRATESLOTS
 key_by_key    moves slots by CLUSTER SETSLOT and MIGRATE, and finishes such moves of others
 view          asks all primaries for their state, and waits until they agree

@@ -2,18 +2,16 @@
 
 from collections import Counter
 from collections.abc import Sequence
-from types import TracebackType
-from typing import Any, Self
+from typing import Any
 
 from attrs import field, frozen
 from rich.console import Console
-from rich.progress import BarColumn, ProgressColumn, TaskProgressColumn, TextColumn, TimeRemainingColumn
-from rich.progress import Progress as Bar
 from rich.table import Table
 
 from trivet_deploy.admin.cluster.costs import SLOTS
 from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.view import ClusterView
+from trivet_deploy.meter import Meter
 from trivet_deploy.model.cluster_nodes import range_texts, slots_text
 
 
@@ -119,37 +117,22 @@ class ProgressDisplay:
 
     def __init__(self, console: Console) -> None:
         self._console = console
-        columns: list[ProgressColumn] = [
-            TextColumn("moving slots"),
-            BarColumn(),
-            TaskProgressColumn(),
-            TextColumn("{task.completed:.0f} of {task.total:.0f}"),
-            TimeRemainingColumn(),
-        ]
-        self._bar = Bar(*columns, console=console, disable=not console.is_terminal)
-        self._task = self._bar.add_task("", total=0, visible=False)
+        self.meter = Meter(console)
         self.moved = 0
         self._total = 0
 
-    def __enter__(self) -> Self:
-        self._bar.start()
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
-    ) -> None:
-        self._bar.stop()
-
     def expect(self, slots: int) -> None:
         self._total = self.moved + slots
-        self._bar.update(self._task, total=self._total, completed=self.moved, visible=True)
 
     def advance(self, fraction: float) -> None:
-        self._bar.update(self._task, completed=self.moved + fraction)
+        self.meter.show("moving", self.moved + fraction, self._total, "slots")
 
     def finish_step(self, text: str, slots: int) -> None:
         self.moved += slots
-        self._bar.update(self._task, completed=self.moved)
+        if self._console.is_terminal and self.moved < self._total:
+            self.advance(0)
+        else:
+            self.meter.hide()
         if not self._console.is_terminal:
             _print(self._console, f"{self.moved} of {self._total} slots moved: {slots} {text}")
 

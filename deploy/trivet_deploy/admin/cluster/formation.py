@@ -16,6 +16,7 @@ primaries. Each sentinel must know all shards with their replicas, and the other
 replication, all nodes must be members. (Redis Cluster specification; commands of Redis 7.0.)
 """
 
+import itertools
 import re
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -26,6 +27,7 @@ import attrs
 
 from trivet_client import ConnectionRejected, Options
 from trivet_deploy.admin.cluster import placement
+from trivet_deploy.admin.cluster.transfers import Advances, Transfer, ask_transfer
 from trivet_deploy.admin.queries.connection import TIMED_OUT, UNREACHABLE, ServerConnection, server_connections
 from trivet_deploy.admin.queries.runtime import TRIO, Runtime
 from trivet_deploy.admin.queries.sampling import (
@@ -37,6 +39,7 @@ from trivet_deploy.admin.queries.sampling import (
     internal_address,
     meeting_addresses,
 )
+from trivet_deploy.meter import Meter
 from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
 from trivet_deploy.model.info import pairs
@@ -60,6 +63,8 @@ _MISSING_SHOWN_MAX = 12
 _COUNT = re.compile(r"(\d+) of \d+ (\w+)")
 _FIRST_LINE_S: Final = 3.0
 _LINE_INTERVAL_S: Final = 1.0
+# A server that is missing for this long is asked whether it loads or copies.
+_TRANSFER_AFTER_S: Final = 1.0
 
 
 class NotReady(Exception):
@@ -67,11 +72,18 @@ class NotReady(Exception):
 
 
 class Progress:
-    """Passes a line to `show` when there is news, but at most one each second. A quick start shows none."""
+    """Passes a line to `show` when there is news, but at most one each second. A quick start shows none.
+
+    `meter` shows the nodes that load or copy.
+    """
 
     def __init__(
-        self, show: Callable[[str], None] = lambda _: None, clock: Callable[[], float] = time.monotonic
+        self,
+        show: Callable[[str], None] = lambda _: None,
+        clock: Callable[[], float] = time.monotonic,
+        meter: Meter | None = None,
     ) -> None:
+        self.meter = meter or Meter()
         self._show = show
         self._clock = clock
         self._started_s = clock()
@@ -86,6 +98,14 @@ class Progress:
             self._shown = text
             self._next_line_s = now_s + _LINE_INTERVAL_S
             self._show(f"after {now_s - self._started_s:.0f} s: {text}")
+
+    def report_transfers(self, transfers: Mapping[str, Transfer]) -> None:
+        """Show the first of the nodes that load or copy, by their names."""
+        if transfers:
+            name = min(transfers)
+            transfers[name].show(self.meter, name + f" (one of {len(transfers)} nodes)" * (len(transfers) > 1))
+        else:
+            self.meter.hide()
 
 
 @attrs.frozen
@@ -129,7 +149,7 @@ async def form(layout: Layout, timeout_s: float, notify: Callable[[str], None] =
     """
     servers = [(member.name, member.address) for member in (*layout.members, *layout.others)]
     async with server_connections(servers, layout.options, layout.runtime) as nodes:
-        steps = _Steps(timeout_s, layout.progress, layout.runtime)
+        steps = _Steps(timeout_s, layout)
         await steps.run("nodes answer", [(node, _ping) for node in nodes])
         views = await steps.ask("nodes have listed their cluster", nodes, ask_cluster_nodes)
         present = [own_view(view) for view in views]
@@ -185,7 +205,7 @@ async def _form_new(
         await steps.run("", [(node, partial(_replicate, primary_id)) for node, primary_id in wave])
         if first + _WAVE < len(followers):
             await steps.run("", [(node, _ask_link) for node, _ in wave])
-        steps.progress.report("replicas follow their primary", first + len(wave), len(followers))
+        layout.progress.report("replicas follow their primary", first + len(wave), len(followers))
     await steps.run("nodes have saved the cluster", [(node, partial(_save_members, len(nodes))) for node in nodes])
 
 
@@ -207,7 +227,7 @@ async def _introduce(nodes: Sequence[ServerConnection], present: Sequence[NodeVi
         await steps.run("", [(nodes[0], partial(_meet, back))])
         if count < len(nodes):
             await steps.run("", [(node, partial(_ask_links, count)) for node in wave])
-        steps.progress.report("nodes have joined", count, len(nodes))
+        steps.layout.progress.report("nodes have joined", count, len(nodes))
 
 
 def _choose_shards(
@@ -238,7 +258,7 @@ async def wait_until_ready(layout: Layout, timeout_s: float) -> None:
     servers = [*((member.name, member.address) for member in layout.members), *layout.sentinels]
     async with server_connections(servers, layout.options, layout.runtime) as asked:
         nodes, sentinels = asked[: len(layout.members)], asked[len(layout.members) :]
-        steps = _Steps(timeout_s, layout.progress, layout.runtime)
+        steps = _Steps(timeout_s, layout)
         await steps.run("nodes serve or replicate", [(node, partial(_ask_node, layout)) for node in nodes])
         shards, replicas = 1, len(nodes) - 1
         if layout.is_cluster and sentinels:
@@ -257,7 +277,7 @@ async def wait_for_voters(layout: Layout, timeout_s: float) -> None:
     """Wait until a failover would outlast the loss of any one sentinel. Raises NotReady."""
     async with server_connections(layout.sentinels, layout.options, layout.runtime) as sentinels:
         checks = [(sentinel, partial(_ask_voters, len(sentinels))) for sentinel in sentinels]
-        await _Steps(timeout_s, layout.progress, layout.runtime).run("sentinels reach the voters", checks)
+        await _Steps(timeout_s, layout).run("sentinels reach the voters", checks)
 
 
 async def _ask_voters(count: int, sentinel: ServerConnection) -> str:
@@ -273,9 +293,7 @@ async def wait_until_answering(layout: Layout, timeout_s: float) -> None:
     """Wait until all servers accept the login, and have loaded their data. Raises NotReady."""
     servers = [*((member.name, member.address) for member in layout.members), *layout.sentinels]
     async with server_connections(servers, layout.options, layout.runtime) as asked:
-        await _Steps(timeout_s, layout.progress, layout.runtime).run(
-            "servers answer", [(server, _ping) for server in asked]
-        )
+        await _Steps(timeout_s, layout).run("servers answer", [(server, _ping) for server in asked])
 
 
 def _present_shape(views: Sequence[Sequence[NodeView]]) -> tuple[int, int]:
@@ -294,42 +312,48 @@ class _Steps:
     """Runs the steps of the forming. `step` is the text for `progress`, or empty.
 
     A step fails after `timeout_s` without progress. A hundred nodes on a slow machine need minutes, but they advance:
-    a server finishes, reaches a higher count than before, or has loaded more of its files.
+    a server finishes, reaches a higher count than before, or has loaded or copied more.
     """
 
     timeout_s: float
-    progress: Progress
-    runtime: Runtime = TRIO
+    layout: Layout
 
     async def run(self, step: str, checks: Sequence[tuple[ServerConnection, _Check]]) -> None:
         """Repeat the checks until all have succeeded. Raises NotReady."""
         problems = dict.fromkeys((server.name for server, _ in checks), "no answer")
+        transfers: dict[str, Transfer] = {}
+        runtime, progress = self.layout.runtime, self.layout.progress
 
         async def repeat(server: ServerConnection, check: _Check) -> None:
-            started_s = self.runtime.now_s()
-            highest: dict[str, int] = {}
+            started_s = runtime.now_s()
+            advances = Advances()
             while reason := await self._problem_of(server, check):
                 problems[server.name] = reason
                 counts = {what: int(count) for count, what in _COUNT.findall(reason)}
-                if self.runtime.now_s() - started_s > self.timeout_s / 3:
-                    counts["loaded bytes"] = await _loaded_bytes(server)
-                if higher := {what: count for what, count in counts.items() if count > highest.get(what, 0)}:
-                    highest |= higher
+                is_slow = runtime.now_s() - started_s > min(_TRANSFER_AFTER_S, self.timeout_s / 3)
+                if is_slow and (transfer := await ask_transfer(server, self.layout.options)):
+                    transfers[server.name] = transfer
+                    counts[transfer.step] = transfer.done
+                else:
+                    transfers.pop(server.name, None)
+                if sum(itertools.starmap(advances.note, counts.items())):
                     deadline.relative_deadline = self.timeout_s
                 report()
                 # A server that has been missing for seconds is asked less often.
-                interval_s = min(max(_POLL_INTERVAL_S, (self.runtime.now_s() - started_s) / 15), _POLL_INTERVAL_MAX_S)
-                await self.runtime.sleep(max(interval_s, _POLL_INTERVAL_PER_SERVER_S * len(problems)))
+                interval_s = min(max(_POLL_INTERVAL_S, (runtime.now_s() - started_s) / 15), _POLL_INTERVAL_MAX_S)
+                await runtime.sleep(max(interval_s, _POLL_INTERVAL_PER_SERVER_S * len(problems)))
             problems.pop(server.name, None)
+            transfers.pop(server.name, None)
             deadline.relative_deadline = self.timeout_s
             report()
 
         def report() -> None:
+            progress.report_transfers(transfers)
             if step:
-                self.progress.report(step, len(checks) - len(problems), len(checks))
+                progress.report(step, len(checks) - len(problems), len(checks))
 
-        with self.runtime.move_on_after(self.timeout_s) as deadline:
-            async with self.runtime.open_nursery() as nursery:
+        with progress.meter, runtime.move_on_after(self.timeout_s) as deadline:
+            async with runtime.open_nursery() as nursery:
                 for server, check in checks:
                     nursery.start_soon(repeat, server, check)
         if deadline.cancelled_caught:
@@ -367,14 +391,6 @@ class _Steps:
         if refusals:
             raise refusals[0]
         return [answers[server] for server in servers]
-
-
-async def _loaded_bytes(server: ServerConnection) -> int:
-    """Return how much of its files a server has loaded; 0 if it loads nothing or does not answer."""
-    try:
-        return int(info_fields(await server.call("INFO", "persistence")).get("loading_loaded_bytes", 0))
-    except (ErrorReply, ConnectionRejected, *UNREACHABLE):
-        return 0
 
 
 def _is_half_introduced(layout: Layout, views: Sequence[Sequence[NodeView]]) -> bool:
@@ -448,6 +464,7 @@ async def _repair(
     from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem  # noqa: PLC0415
 
     cluster = Cluster(entry, layout.options, notify, layout.runtime)
+    cluster.meter = layout.progress.meter
     try:
         with unwrap_group(ClusterProblem):
             await take_back(cluster, present, {each.address for each in layout.members}, timeout_s)

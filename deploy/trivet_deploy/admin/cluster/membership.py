@@ -6,6 +6,7 @@ from typing import Final
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster import placement
 from trivet_deploy.admin.cluster.rebalancing import SETTLE_TIMEOUT_S, Progress
+from trivet_deploy.admin.cluster.transfers import Advances, ask_transfer
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView, connection_problem, wait_until_none
 from trivet_deploy.admin.queries.connection import UNREACHABLE
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_info, ask_places, meeting_addresses
@@ -86,20 +87,35 @@ async def join(
 async def replicate(cluster: Cluster, address: Address, primary_id: str) -> None:
     """Make a node a replica, and wait until it has the data and may take over. Raises ClusterProblem."""
     server = cluster.connection(address)
+    advances, advanced_at_s = Advances(), cluster.runtime.now_s()
+
+    def note(step: str, done: int) -> None:
+        nonlocal advanced_at_s
+        if advances.note(step, done):
+            advanced_at_s = cluster.runtime.now_s()
+
+    async def follow_copy() -> None:
+        if transfer := await ask_transfer(server, cluster.options):
+            transfer.show(cluster.meter, str(address))
+            note(transfer.step, transfer.done)
 
     async def missing() -> str:
         # Copying may take any time.
         while (node := await ask_info(server)).info.get("master_sync_in_progress") == "1":
+            await follow_copy()
             await cluster.runtime.sleep(_POLL_INTERVAL_S)
         if not node.is_linked:
+            await follow_copy()
             return f"{address} is not in sync with its primary yet, and keeps trying. See its log"
+        note("link", 1)
         if problem := readiness.member_problem(node):
             return f"{address} cannot replace its primary yet, and keeps trying: {problem}"
         return ""
 
     if own_view(await ask_cluster_nodes(server)).primary_id != primary_id:
         await server.call("CLUSTER", "REPLICATE", primary_id)
-    await wait_until_none(missing, runtime=cluster.runtime)
+    with cluster.meter:
+        await wait_until_none(missing, runtime=cluster.runtime, advanced_at_s=lambda: advanced_at_s)
 
 
 async def places_with(cluster: Cluster, view: ClusterView, address: Address) -> dict[str, Place]:

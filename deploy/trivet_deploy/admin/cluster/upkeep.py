@@ -66,6 +66,7 @@ class Upkeep:
     async def _round(self, timeout_s: float, uptime_min_s: int) -> str:
         """Return a sentence about the cluster. Raises NotReady."""
         cluster = Cluster(self.layout.members[0].address, self.layout.options, self.notify, self.layout.runtime)
+        cluster.meter = self.layout.progress.meter
         try:
             with unwrap_group(NotReady, *_ERRORS):
                 if not self.layout.is_cluster:

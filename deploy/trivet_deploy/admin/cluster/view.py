@@ -1,6 +1,7 @@
 """Asks all primaries of a cluster for their state, and waits until they agree."""
 
 import contextlib
+import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final
 
@@ -10,6 +11,7 @@ from trivet_client import ConnectionRejected, Options
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ConnectionPool, ServerConnection, describe
 from trivet_deploy.admin.queries.runtime import TRIO, Runtime
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
+from trivet_deploy.meter import Meter
 from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_ranges, slot_owners, slots_text
 from trivet_deploy.model.sample import NodeSample
@@ -105,6 +107,7 @@ class Cluster:
         self.runtime = runtime
         self.options = options
         self.notify = notify
+        self.meter = Meter()
         self.entry = entry
         # The node that is being added. After an interrupted attempt, it can be a member that knows no other.
         self.newcomer: Address | None = None
@@ -269,9 +272,12 @@ def outdated_slots(nodes: Sequence[NodeView], owners: Mapping[int, str]) -> list
 
 
 async def wait_until_none(
-    find_problem: Callable[[], Awaitable[str]], timeout_s: float = _EFFECT_TIMEOUT_S, runtime: Runtime = TRIO
+    find_problem: Callable[[], Awaitable[str]],
+    timeout_s: float = _EFFECT_TIMEOUT_S,
+    runtime: Runtime = TRIO,
+    advanced_at_s: Callable[[], float] = lambda: -math.inf,
 ) -> None:
-    """Wait until there is no problem. Raises ClusterProblem if that takes too long."""
+    """Wait until there is no problem. Raises ClusterProblem `timeout_s` after the start and after the last progress."""
     deadline = runtime.now_s() + timeout_s
     while True:
         try:
@@ -280,6 +286,6 @@ async def wait_until_none(
             problem = describe(error)
         if not problem:
             return
-        if runtime.now_s() > deadline:
+        if runtime.now_s() > max(deadline, advanced_at_s() + timeout_s):
             raise ClusterProblem(problem)
         await runtime.sleep(_POLL_INTERVAL_S)

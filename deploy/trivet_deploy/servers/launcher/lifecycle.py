@@ -30,6 +30,7 @@ from trivet_deploy.admin.cluster.formation import (
     wait_until_ready,
 )
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe, server_connections
+from trivet_deploy.meter import Meter
 from trivet_deploy.model.info import SYNC
 from trivet_deploy.network import LOOPBACK, can_listen
 from trivet_deploy.servers.backends.backend import ServerSpec
@@ -54,7 +55,7 @@ from trivet_deploy.servers.supervisor.port_holders import holder_of
 from trivet_deploy.servers.supervisor.processes import Answer, ProcessId, how_it_ended, kill_all, log_tail, stop_all
 from trivet_deploy.servers.supervisor.programs import Program
 from trivet_deploy.signals import Interrupted, interrupt_delayed, run_until_signal
-from trivet_deploy.tables import echo
+from trivet_deploy.tables import Terminal, echo
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.failures import unwrap_group
@@ -434,6 +435,6 @@ def _layout_of(plan: ClusterPlan) -> Layout:
         plan.shape.is_cluster,
         plan.options.client_options(),
         may_have_moved=False,
-        progress=Progress(partial(echo, err=True)),
+        progress=Progress(partial(echo, err=True), meter=Meter(Terminal(stderr=True))),
         proxies=tuple((proxy.name, proxy.address) for proxy in plan.proxies),
     )

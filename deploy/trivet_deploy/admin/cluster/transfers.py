@@ -1,0 +1,69 @@
+"""How far a node is with loading its files or copying its primary. Tools show that, and wait while it advances."""
+
+import contextlib
+from collections.abc import Mapping
+
+import attrs
+
+from trivet_client import ConnectionRejected, Options
+from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, server_connections
+from trivet_deploy.admin.queries.sampling import ask_info
+from trivet_deploy.meter import Meter
+from trivet_wire.connection import ErrorReply
+
+
+@attrs.frozen
+class Transfer:
+    """A step of a load or a copy. `total` is 0 if the node does not know it."""
+
+    step: str
+    done: int
+    total: int
+    unit: str = "bytes"
+
+    def show(self, meter: Meter, subject: str) -> None:
+        meter.show(f"waiting for {subject} to {self.step}", self.done, self.total, self.unit)
+
+
+class Advances:
+    """Notices the progress of one node. A step that fails and begins again must first get further than before."""
+
+    def __init__(self) -> None:
+        self._highest: dict[str, int] = {}
+
+    def note(self, step: str, done: int) -> bool:
+        """Return whether this is progress."""
+        is_higher = done > self._highest.get(step, 0)
+        if is_higher:
+            self._highest[step] = done
+        return is_higher
+
+
+def transfer_in(info: Mapping[str, str]) -> Transfer | None:
+    """Return what a node loads or receives, according to its INFO."""
+    is_copying = info.get("master_sync_in_progress") == "1"
+    if "loading_loaded_bytes" in info:
+        step = "load its primary's data" if is_copying else "load its files"
+        return Transfer(step, int(info["loading_loaded_bytes"]), int(info.get("loading_total_bytes", 0)))
+    if is_copying:
+        # Redis gives -1 for a size that it does not know yet.
+        done, total = (max(0, int(info.get(f"master_sync_{name}_bytes", 0))) for name in ("read", "total"))
+        return Transfer("receive its primary's data", done, total)
+    return None
+
+
+async def ask_transfer(server: ServerConnection, options: Options) -> Transfer | None:
+    """Return None if a node neither loads nor copies, or does not tell. `options` are for its primary."""
+    transfer = None
+    with contextlib.suppress(ErrorReply, ConnectionRejected, *UNREACHABLE):
+        node = await ask_info(server)
+        transfer = transfer_in(node.info)
+        if node.lacks_link and node.followed and not (transfer and transfer.done):
+            # Unless the snapshot is diskless, the replica gets nothing until its primary has written all of it.
+            async with server_connections([("", node.followed)], options, server.runtime) as [primary]:
+                info = (await ask_info(primary, "persistence")).info
+            if load := transfer_in(info):
+                return attrs.evolve(load, step="follow its primary, which loads its files")
+            if total := int(info.get("current_save_keys_total", 0)):
+                return Transfer("get its primary's snapshot", int(info["current_save_keys_processed"]), total, "keys")
+    return transfer
