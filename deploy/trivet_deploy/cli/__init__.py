@@ -5,6 +5,7 @@ other commands (click, rich, docker), which would cost the server start-up time 
 """
 
 import gc
+import importlib
 import io
 import os
 import signal
@@ -80,6 +81,11 @@ def main(argv: Sequence[str] | None = None) -> int:
 
     # The next import takes time, and ps shows the password until then.
     hide_password(arguments)
+    if arguments[:1] in (["backup"], ["restore"]):
+        with _without_collections():
+            importlib.import_module("trivet_deploy.cli.backup")
+            # Otherwise the collections that millions of keys cause would visit all modules again and again.
+            gc.freeze()
     from trivet_deploy.cli.group import trivet  # noqa: PLC0415
 
     trivet(arguments, prog_name="trivet")

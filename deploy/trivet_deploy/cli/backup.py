@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import aclosing
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 import click
@@ -23,13 +23,14 @@ from trivet_deploy.admin.backup.outcomes import Outcomes, State
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, Tally
 from trivet_deploy.admin.backup.restoring import Restore, Restored, verify_sources
 from trivet_deploy.admin.backup.saving import back_up
-from trivet_deploy.admin.undo.files import HistoryError
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
-from trivet_deploy.cli.history import Until, local_directory
 from trivet_deploy.cli.progress import run_blocking, shown_progress
 from trivet_deploy.signals import until_signal
 from trivet_deploy.tables import echo
 from trivet_wire.failures import unwrap_group
+
+if TYPE_CHECKING:
+    from trivet_deploy.cli.history import Until
 
 # The exit status of shells after SIGINT.
 _INTERRUPTED: Final = 130
@@ -125,9 +126,13 @@ def restore(
     if until is None:
         _run(partial(command.from_files, sources), servers)
     else:
+        # These modules include a whole node, and would double the time of the start.
+        from trivet_deploy.admin.undo.files import HistoryError  # noqa: PLC0415
+        from trivet_deploy.cli.history import Until, local_directory  # noqa: PLC0415
+
         moment = Until(until, only_adds=missing, databases=db)
         echo(moment.reading())
-        _run(partial(command.from_history, sources or (local_directory(target),), moment), servers)
+        _run(partial(command.from_history, sources or (local_directory(target),), moment), servers, HistoryError)
 
 
 @attrs.define
@@ -146,7 +151,9 @@ class _RestoreCommand:
     async def from_files(self, sources: tuple[Path, ...], servers: Servers, reporter: Reporter) -> str:
         return await self._write(await verify_sources(sources, reporter, self.choice), None, servers, reporter)
 
-    async def from_history(self, sources: tuple[Path, ...], until: Until, servers: Servers, reporter: Reporter) -> str:
+    async def from_history(
+        self, sources: tuple[Path, ...], until: "Until", servers: Servers, reporter: Reporter
+    ) -> str:
         # Rebuilding can take minutes, after which nobody wants to learn of a wrong address or password.
         await servers.retry(servers.confirm, self.timeout_s, reporter)
         directory = Path(tempfile.mkdtemp(prefix="trivet-restore-"))
@@ -232,8 +239,11 @@ def _summary(files: list[Contents]) -> str:
     return f"{keys:,} keys ({decimal(sum(contents.size_bytes for contents in files))})"
 
 
-def _run(work: Callable[[Servers, Reporter], Awaitable[str]], servers: Servers) -> None:
+def _run(
+    work: Callable[[Servers, Reporter], Awaitable[str]], servers: Servers, *further_errors: type[Exception]
+) -> None:
     """Run a command until it ends or a signal arrives, and print its result."""
+    errors: tuple[type[Exception], ...] = (BackupError, OSError, *further_errors)
 
     async def interruptible(reporter: Reporter) -> str:
         result = ""
@@ -242,9 +252,9 @@ def _run(work: Callable[[Servers, Reporter], Awaitable[str]], servers: Servers) 
         return result  # noqa: RET504 (a late signal would cancel a return inside the block)
 
     try:
-        with shown_progress() as reporter, unwrap_group(BackupError, HistoryError, OSError):
+        with shown_progress() as reporter, unwrap_group(*errors):
             result = trio.run(interruptible, reporter)
-    except (BackupError, HistoryError, OSError) as error:
+    except errors as error:
         raise click.ClickException(str(error)) from error
     if not result:
         echo("Interrupted.", err=True)

@@ -8,6 +8,8 @@ capacity.py      whether the files fit into the limits of the target
 rights.py        whether the user may send the requests of a restore
 snapshots.py     receives one snapshot, as a replica does
 loading.py       sends keys to one primary
+large_keys.py    writes a large key under a temporary name, and renames it
+pieces.py        the commands that build a large value
 outcomes.py      which keys --missing has written, and which the target has kept
 layout.py        which primary owns which slots; retries while that changes
 manifest.py      the file that describes a backup

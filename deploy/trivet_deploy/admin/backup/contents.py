@@ -4,12 +4,14 @@ import hashlib
 import re
 from collections import Counter
 from collections.abc import Iterator
+from operator import itemgetter
 from pathlib import Path
 from typing import Final, Literal
 
 import attrs
 import trio
 
+from trivet_deploy.admin.backup.pieces import LARGE_BYTES, is_large
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter
 from trivet_node.cluster.slots import ALL_SLOTS, slot_flags, slots_in
 from trivet_node.keyspace.keyspace import Keyspace
@@ -28,7 +30,7 @@ from trivet_wire.slots import key_slot
 # What a restore does if the target has data. With "missing", it adds only what the target lacks.
 Existing = Literal["refuse", "replace", "flush", "missing"]
 # A batch ends after this many bytes of the file.
-_BATCH_BYTES: Final = 64 * 1024
+_BATCH_BYTES: Final = 192 * 1024
 _LIMITS: Final = EncodingLimits()
 WILDCARD: Final = re.compile(rb"[*?\[\\]")
 
@@ -116,12 +118,15 @@ class Contents:
     unmatched_keys: Counter[int] = attrs.Factory(Counter)
     keys: Counter[int] = attrs.Factory(Counter)
     foreign_keys: int = 0
+    # Empty for the only file of all slots.
     used_slots: set[int] = attrs.Factory(set)
     libraries: list[bytes] = attrs.Factory(list)
     search_entries: list[Entry] = attrs.Factory(list)
     # The classes of the values.
     classes: set[type] = attrs.Factory(set)
     largest_value_bytes: int = 0
+    # The name of one large key for each class of values.
+    large_keys: dict[type, bytes] = attrs.Factory(dict)
     # The names of all keys, and the memory of their values.
     data_bytes: int = 0
 
@@ -147,7 +152,7 @@ def batches_by_owner(
         file, flags = RdbFile(contents.path, reporter), slot_flags(contents.slots)
         for batch in file.batches():
             chosen = contents.choice.among(_in_slots(batch, flags) if contents.foreign_keys else batch)
-            living = [record for record in chosen if not _has_expired(record, now_ms)]
+            living = _living(chosen, now_ms, ExpiringHash in contents.classes)
             if owners == [ALL_SLOTS]:
                 yield [living]
                 continue
@@ -166,7 +171,7 @@ async def verify(files: list[tuple[Path, int]], reporter: Reporter, choice: Choi
     reporter.begin("Verifying", sum(contents.size_bytes for contents in found))
     for contents in found:
         file = RdbFile(contents.path, reporter)
-        flags = slot_flags(contents.slots)
+        flags = None if len(files) == 1 and contents.slots == ALL_SLOTS else slot_flags(contents.slots)
         for batch in file.batches():
             _count(contents, batch, flags)
             await trio.lowlevel.checkpoint()
@@ -177,7 +182,13 @@ async def verify(files: list[tuple[Path, int]], reporter: Reporter, choice: Choi
     return found
 
 
-def _has_expired(record: Record, now_ms: int) -> bool:
+def _living(records: list[Record], now_ms: int, has_expiring_fields: bool) -> list[Record]:
+    if has_expiring_fields:
+        return [record for record in records if not has_expired(record, now_ms)]
+    return [record for record in records if record[3] >= now_ms or record[3] == NO_EXPIRY]
+
+
+def has_expired(record: Record, now_ms: int) -> bool:
     """A restore must not write such a key, because that would delete the target's key of the same name."""
     _, _, value, expires_at_ms = record
     if expires_at_ms != NO_EXPIRY and expires_at_ms < now_ms:
@@ -189,11 +200,14 @@ def _in_slots(records: list[Record], flags: bytes) -> list[Record]:
     return [record for record in records if flags[key_slot(record[1])]]
 
 
-def _count(contents: Contents, batch: list[Record], flags: bytes) -> None:
-    slots = [slot for record in batch if flags[slot := key_slot(record[1])]]
-    own = batch if len(slots) == len(batch) else _in_slots(batch, flags)
-    contents.foreign_keys += len(batch) - len(own)
-    contents.used_slots.update(slots)
+def _count(contents: Contents, batch: list[Record], flags: bytes | None) -> None:
+    """`flags` are those of the file's slots, or None if the slots of its keys do not matter."""
+    own = batch
+    if flags is not None:
+        slots = list(filter(flags.__getitem__, map(key_slot, map(itemgetter(1), batch))))
+        own = batch if len(slots) == len(batch) else _in_slots(batch, flags)
+        contents.foreign_keys += len(batch) - len(own)
+        contents.used_slots.update(slots)
     if contents.choice != EVERYTHING:
         contents.unmatched_keys.update(record[0] for record in own)
         own = contents.choice.among(own)
@@ -205,6 +219,8 @@ def _count(contents: Contents, batch: list[Record], flags: bytes) -> None:
         contents.largest_value_bytes = max(contents.largest_value_bytes, *sizes)
         contents.data_bytes += sum(sizes) + sum(map(len, keys))
         contents.classes.update(map(type, values))
+        if max(sizes) > LARGE_BYTES:
+            contents.large_keys.update((type(value), key) for _, key, value, _ in own if is_large(value))
 
 
 def is_same_value(value: object, payload: bytes) -> bool:

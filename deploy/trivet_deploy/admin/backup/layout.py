@@ -14,6 +14,7 @@ import trio
 
 from trivet_client import Options
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError, errors_of, is_temporary
+from trivet_deploy.admin.cluster.transfers import Advances, Transfer, transfer_in
 from trivet_deploy.admin.queries.connection import ConnectionPool, ServerConnection
 from trivet_deploy.admin.queries.sampling import ask_info, ask_node
 from trivet_deploy.model import readiness
@@ -23,7 +24,8 @@ from trivet_deploy.model.sample import NodeSample
 from trivet_node.cluster.slots import range_of_slots
 from trivet_node.persistence.rdb_reader import Record
 from trivet_wire.addresses import Address
-from trivet_wire.connection import Argument, Reply
+from trivet_wire.connection import Argument, Connection, ErrorReply, Reply, connect
+from trivet_wire.reply_reader import checked
 from trivet_wire.slots import SLOT_COUNT
 
 ALL_SLOTS: Final = range_of_slots(0, SLOT_COUNT - 1)
@@ -50,6 +52,29 @@ class Primary:
     def key_counts(self) -> dict[int, int]:
         """Return the number of keys in each database that has some."""
         return key_counts(self.info)
+
+
+class _Loading(TemporaryError):
+    def __init__(self, address: Address, transfer: Transfer) -> None:
+        super().__init__(f"{address} is loading")
+        self.address = address
+        self.transfer = transfer
+
+
+async def open_for_transfer(address: Address, options: Options) -> Connection:
+    """Return a plain connection, which needs far less time for each reply than that of the client.
+
+    Raises ErrorReply, or one of UNREACHABLE.
+    """
+    connection = await connect(address, TRANSFER_TIMEOUT_S, options.tls)
+    try:
+        if options.username or options.password:
+            with trio.fail_after(TRANSFER_TIMEOUT_S):
+                checked(await connection.call("AUTH", options.username or "default", options.password or ""))
+    except BaseException:
+        connection.close_now()
+        raise
+    return connection
 
 
 def has_each_slot_once(parts: Iterable[int]) -> bool:
@@ -115,12 +140,14 @@ class Servers:
     async def retry(self, attempt: Callable[[list[Primary]], Awaitable[T]], timeout_s: float, reporter: Reporter) -> T:
         """Call `attempt` with the layout until it succeeds. None starts later than `timeout_s` after the first failure.
 
+        A primary that loads its files gets any time, while it advances.
         If the entry does not answer at first, its address is probably wrong. That fails without a retry.
         """
         patient = attrs.evolve(self.options, connect_timeout_s=_FIRST_LOGIN_TIMEOUT_S)
         async with ConnectionPool(patient, _REPLY_TIMEOUT_S) as pool:
             await self._sample(pool.get(self._entries[0]), ask_info)
         deadline_s = math.inf
+        advances = Advances()
         reason = ""
         while True:
             try:
@@ -131,6 +158,10 @@ class Servers:
                     layout = await self.confirm(layout)
                 return await attempt(layout)
             except TemporaryError as error:
+                if isinstance(error, _Loading):
+                    error.transfer.show(reporter.meter, str(error.address))
+                    if advances.note(str(error.address), error.transfer.done):
+                        deadline_s = math.inf
                 deadline_s = min(deadline_s, trio.current_time() + timeout_s)
                 if trio.current_time() >= deadline_s:
                     raise BackupError(f"{error}; gave up after {timeout_s:g} s") from error
@@ -144,9 +175,17 @@ class Servers:
     ) -> NodeSample:
         address = server.address
         with errors_of(address):
-            node = await ask(server)
+            try:
+                node = await ask(server)
+            except ErrorReply as error:
+                # While Redis 7.0 loads, it does not tell its cluster.
+                if error.code == "LOADING" and (transfer := transfer_in((await ask_info(server)).info)):
+                    raise _Loading(address, transfer) from error
+                raise
         if "sentinel_masters" in node.info:
             raise BackupError(f"{address} is a sentinel; give the address of a node")
+        if ask is ask_node and node.is_primary and (transfer := transfer_in(node.info)):
+            raise _Loading(address, transfer)
         if node.is_primary and node.info.get("sync_state") in ("waiting", "promoting"):
             # It can lack acknowledged writes.
             raise TemporaryError(f"{address} serves no keys: {node.info.get('sync_reason')}")

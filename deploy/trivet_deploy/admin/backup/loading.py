@@ -10,23 +10,25 @@ refused keys are read, to tell the user which of them differ.
 """
 
 import itertools
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from operator import itemgetter
 from typing import Final, TypeVar
 
 import trio
 
-from trivet_client import Connection, Options, open_connection
+from trivet_client import Options
 from trivet_deploy.admin.backup.contents import is_same_value
-from trivet_deploy.admin.backup.layout import TRANSFER_TIMEOUT_S, Primary
+from trivet_deploy.admin.backup.large_keys import LargeKeys, NotInPieces
+from trivet_deploy.admin.backup.layout import TRANSFER_TIMEOUT_S, Primary, open_for_transfer
 from trivet_deploy.admin.backup.outcomes import ACCEPTED, DIFFERS, REFUSED, REPLY_LOST, Event, Outcomes
+from trivet_deploy.admin.backup.pieces import is_large
 from trivet_deploy.admin.backup.reporting import errors_of, is_temporary, quoted_key, refusal
 from trivet_node.persistence.back_lengths import is_short_by_version
 from trivet_node.persistence.dump import dump_value
 from trivet_node.persistence.rdb_reader import Record
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiry_times import NO_EXPIRY
-from trivet_wire.connection import ErrorReply, Reply
+from trivet_wire.connection import Connection, ErrorReply, Reply
 from trivet_wire.replies import encode_command
 from trivet_wire.reply_reader import checked
 
@@ -41,14 +43,21 @@ T = TypeVar("T")
 class Loader:
     """The keys for one primary, in numbered batches. Its async methods raise BackupError.
 
-    After an error and close(), the caller can continue with the batch `next_batch`.
+    After an error and close(), the caller can continue with the batch `next_batch`. Without `large_keys`, each key is
+    one request.
     """
 
-    def __init__(self, primary: Primary, options: Options, outcomes: Outcomes | None = None) -> None:
+    def __init__(
+        self, primary: Primary, options: Options, outcomes: Outcomes | None = None, large_keys: LargeKeys | None = None
+    ) -> None:
         self.primary = primary
         self.next_batch = 0
         self._outcomes = outcomes
-        self._set_options, self._restore_options = ([b"NX"], []) if outcomes else ([], [b"REPLACE"])
+        self._large_keys = large_keys
+        set_options, restore_options = ([b"NX"], []) if outcomes else ([], [b"REPLACE"])
+        self._set = _template(b"SET", None, None, *set_options)
+        self._set_expiring = _template(b"SET", None, None, *set_options, b"PXAT", None)
+        self._restore = _template(b"RESTORE", None, None, None, *restore_options, b"ABSTTL")
         self._options = options
         self._short_back_lengths = is_short_by_version(
             primary.info.get("valkey_version", ""), primary.info.get("redis_version", "")
@@ -63,7 +72,11 @@ class Loader:
 
     async def send(self, records: list[Record]) -> None:
         """Take the batch `next_batch`. If it has keys, check the replies to the previous one, and send it."""
-        data = _requests(records, self._write)
+        if self._large_keys is not None:
+            records = [
+                each for each in records if not (is_large(each[2]) and await self._send_large(self._large_keys, each))
+            ]
+        data = _requests(records, self._writes)
 
         async def exchange(connection: Connection) -> None:
             await self._check_replies(connection)
@@ -77,6 +90,25 @@ class Loader:
             await self._on_connection(exchange)
             self._sent_batch, self._sent, self._sent_records, self._is_answered = self.next_batch, data, records, False
         self.next_batch += 1
+
+    async def _send_large(self, large_keys: LargeKeys, record: Record) -> bool:
+        """Write a key in pieces. Return False if it needs one request instead."""
+        # An earlier file can have the same key. So its batch must have run, and must not be sent again.
+        await self._on_connection(self._check_replies)
+        self._sent, self._sent_records = b"", []
+        is_renaming = trio.Event()
+        try:
+            is_written = await large_keys.write(self.primary.address, record, is_renaming.set)
+        except NotInPieces:
+            return False
+        except BaseException:
+            self._note(REPLY_LOST, self.next_batch, [record] * is_renaming.is_set())
+            raise
+        self._note(ACCEPTED if is_written else REFUSED, self.next_batch, [record])
+        if not is_written:
+            self._sent_batch, self._refused = self.next_batch, [record]
+            await self._on_connection(self._check_replies)
+        return True
 
     async def finish(self, replicas: int) -> bool:
         """Check the replies to the last batch. Return whether so many replicas have acknowledged all keys in time."""
@@ -99,12 +131,16 @@ class Loader:
 
     async def _check_replies(self, connection: Connection) -> None:
         records = [] if self._is_answered else self._sent_records
+        replies = await _replies(connection, records)
+        if self._outcomes is None and replies.count(b"OK") == len(replies):
+            self._is_answered = True
+            return
         accepted, refused = [], []
-        for record, reply in zip(records, await _replies(connection, records), strict=True):
+        for record, reply in zip(records, replies, strict=True):
             if reply == b"OK":
                 accepted.append(record)
             elif isinstance(reply, ErrorReply) and reply.code != "BUSYKEY":
-                raise refusal(f"{connection.address} refused the key {quoted_key(record[1])}", reply)
+                raise refusal(f"{self.primary.address} refused the key {quoted_key(record[1])}", reply)
             else:
                 refused.append(record)
         self._is_answered = True
@@ -113,7 +149,7 @@ class Loader:
             self._note(REFUSED, self._sent_batch, refused)
             self._sent, self._sent_records, self._refused = b"", [], refused
         if self._refused:
-            await connection.send(_requests(self._refused, _read))
+            await connection.send(_requests(self._refused, _reads))
             pairs = zip(self._refused, await _replies(connection, self._refused), strict=True)
             self._note(DIFFERS, self._sent_batch, [record for record, reply in pairs if _differs(record[2], reply)])
             self._refused = []
@@ -131,30 +167,36 @@ class Loader:
     async def _try(self, action: Callable[[Connection], Awaitable[T]]) -> T:
         with trio.fail_after(TRANSFER_TIMEOUT_S):
             if self._connection is None:
-                self._connection = await open_connection(self.primary.address, self._options)
+                self._connection = await open_for_transfer(self.primary.address, self._options)
                 self._is_answered = False
                 await self._connection.send(self._sent)
             return await action(self._connection)
 
-    def _write(self, record: Record) -> list[bytes]:
-        """Return a request that writes the key. Payloads have the oldest RDB version that can hold their value."""
-        _, key, value, expires_at_ms = record
-        if isinstance(value, int):
-            value = b"%d" % value
-        if not isinstance(value, bytes):
-            payload = dump_value(value, _LIMITS, False, self._short_back_lengths)
+    def _writes(self, records: Iterable[Record]) -> Iterator[bytes]:
+        """Yield a request that writes each key. Payloads have the oldest RDB version that can hold their value."""
+        for _, key, value, expires_at_ms in records:
+            text = b"%d" % value if type(value) is int else value
             expiry = b"0" if expires_at_ms == NO_EXPIRY else b"%d" % expires_at_ms
-            return [b"RESTORE", key, expiry, payload, *self._restore_options, b"ABSTTL"]
-        if expires_at_ms == NO_EXPIRY:
-            return [b"SET", key, value, *self._set_options]
-        return [b"SET", key, value, *self._set_options, b"PXAT", b"%d" % expires_at_ms]
+            if type(text) is not bytes:
+                payload = dump_value(value, _LIMITS, False, self._short_back_lengths)
+                yield self._restore % (len(key), key, len(expiry), expiry, len(payload), payload)
+            elif expires_at_ms == NO_EXPIRY:
+                yield self._set % (len(key), key, len(text), text)
+            else:
+                yield self._set_expiring % (len(key), key, len(text), text, len(expiry), expiry)
 
 
-def _requests(records: list[Record], request: Callable[[Record], list[bytes]]) -> bytes:
+def _template(*words: bytes | None) -> bytes:
+    """Return a request for the operator %, which needs a length and a text in place of each None."""
+    parts = [b"$%d\r\n%b\r\n" if word is None else b"$%d\r\n%b\r\n" % (len(word), word) for word in words]
+    return b"*%d\r\n%b" % (len(words), b"".join(parts))
+
+
+def _requests(records: list[Record], requests: Callable[[Iterable[Record]], Iterator[bytes]]) -> bytes:
     parts = []
     for database, group in itertools.groupby(records, itemgetter(0)):
         parts.append(encode_command([b"SELECT", b"%d" % database]))
-        parts.extend(map(encode_command, map(request, group)))
+        parts.extend(requests(group))
     return b"".join(parts)
 
 
@@ -167,8 +209,10 @@ async def _replies(connection: Connection, records: list[Record]) -> list[Reply]
     return replies
 
 
-def _read(record: Record) -> list[bytes]:
-    return [b"GET" if isinstance(record[2], bytes | int) else b"DUMP", record[1]]
+def _reads(records: Iterable[Record]) -> Iterator[bytes]:
+    return (
+        encode_command([b"GET" if isinstance(value, bytes | int) else b"DUMP", key]) for _, key, value, _ in records
+    )
 
 
 def _differs(value: object, reply: Reply) -> bool:

@@ -6,7 +6,7 @@
 4. Wait for the replicas. If the layout has changed, a failover may have lost keys: repeat from step 2.
 5. Delete the marker.
 
-Each request writes a whole key, so a repetition does no harm. A repetition leaves out the keys that a primary has
+Each key gets its whole value at once, so a repetition does no harm. It leaves out the keys that a primary has
 already, unless it has restarted, or its slots or its replication history have changed.
 """
 
@@ -22,6 +22,7 @@ from trivet_deploy.admin.backup import loading, rights
 from trivet_deploy.admin.backup.capacity import check_capacity
 from trivet_deploy.admin.backup.contents import EVERYTHING, Choice, Contents, Existing, batches_by_owner, verify
 from trivet_deploy.admin.backup.definitions import Definitions
+from trivet_deploy.admin.backup.large_keys import LargeKeys
 from trivet_deploy.admin.backup.layout import ALL_SLOTS, Primary, Servers
 from trivet_deploy.admin.backup.loading import Loader
 from trivet_deploy.admin.backup.manifest import verify_backup
@@ -106,6 +107,9 @@ class Restore:
                 b"".join(b"%a" % each.choice for each in files if each.choice.databases or each.choice.prefix)
             )
         self._marker = f"trivet:restoring:{digest.hexdigest()[:16]}".encode()
+        self._large_keys: LargeKeys | None = None
+        if any(contents.large_keys for contents in files):
+            self._large_keys = LargeKeys(servers.options, self._marker, reporter, overwrites=existing != "missing")
 
     async def check(self, layout: list[Primary]) -> None:
         """Check the target without changing it."""
@@ -119,6 +123,7 @@ class Restore:
             await rights.check_commands(self._servers, primary, self._files, self._marker, flushes=flushes)
             trials = await self._definitions.trials(primary.address, rights.probe_key(self._marker).decode())
             await rights.check_trials(self._servers, primary, trials)
+            await self._check_pieces(primary)
         for name, sample in _newer_values().items():
             if any(type(sample) in contents.classes for contents in self._files):
                 # This key has expired, so the server only decodes its value.
@@ -129,6 +134,16 @@ class Restore:
         await rights.check_keys(self._servers, layout, self._files, self._reporter)
         if self._checks_limits:
             await check_capacity(self._servers, layout, self._files, self._reporter, self._existing)
+
+    async def _check_pieces(self, primary: Primary) -> None:
+        if self._large_keys and (
+            refusal := await rights.refusal_of_pieces(self._servers, primary, self._files, self._large_keys)
+        ):
+            self._large_keys = None
+            self._reporter.notify(
+                "Each large key needs one request, which can delay clients or cause a failover, because "
+                f"{primary.address} refuses to build it in pieces: {refusal}"
+            )
 
     async def preview(self, layout: list[Primary]) -> list[str]:
         """Check the target, and return sentences that tell what would change. For Servers.retry()."""
@@ -174,7 +189,8 @@ class Restore:
         for loader in self._loaders:
             if loader.primary == primary and loader.primary.info["master_replid"] == primary.info["master_replid"]:
                 return loader
-        return Loader(primary, self._servers.options, self.outcomes if self._existing == "missing" else None)
+        outcomes = self.outcomes if self._existing == "missing" else None
+        return Loader(primary, self._servers.options, outcomes, self._large_keys)
 
     async def _require(self, feature: str, address: Address, *request: Argument) -> None:
         try:
@@ -198,7 +214,7 @@ class Restore:
         keys = await self._send_files(layout)
         await self._definitions.create_indexes(layout[0].address)
         libraries, indexes = len(self._definitions.loaded_libraries), len(self._definitions.created_indexes)
-        needs_offset = indexes or self._existing == "missing"
+        needs_offset = indexes or self._existing == "missing" or self._large_keys
         for primary, loader in zip(layout, self._loaders, strict=True):
             replicas = sum(entry["state"] == "online" for entry in _numbered(primary.info, "slave"))
             is_copied = await loader.finish(replicas)
@@ -214,8 +230,8 @@ class Restore:
     async def _wait_for_offset(self, address: Address, replicas: int) -> bool:
         """Return whether so many replicas have acknowledged in time all that the primary has written until now.
 
-        WAIT covers only the writes of its own connection. A shard gets the indexes over the cluster bus, and a loader
-        that keeps existing keys may have written nothing on its latest connection.
+        WAIT covers only the writes of its own connection. A shard gets the indexes over the cluster bus, a large key
+        has its own connection, and a loader that keeps existing keys may have written nothing on its latest one.
         """
         deadline_s = trio.current_time() + loading.REPLICAS_TIMEOUT_MS / MS_PER_S
         info = info_fields(await self._servers.call(address, "INFO", "replication"))

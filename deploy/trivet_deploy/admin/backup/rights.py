@@ -14,8 +14,10 @@ from typing import Final
 import trio
 
 from trivet_deploy.admin.backup.contents import Contents, batches_by_owner
-from trivet_deploy.admin.backup.layout import Primary, Servers
-from trivet_deploy.admin.backup.reporting import BackupError, Reporter, quoted_key
+from trivet_deploy.admin.backup.large_keys import LargeKeys
+from trivet_deploy.admin.backup.layout import TRANSFER_TIMEOUT_S, Primary, Servers
+from trivet_deploy.admin.backup.reporting import BackupError, Reporter, errors_of, quoted_key
+from trivet_deploy.admin.queries.connection import ConnectionPool
 from trivet_deploy.admin.queries.runtime import Request
 from trivet_node.persistence.rdb_reader import Record
 from trivet_wire.reply_parsing import as_dict
@@ -41,6 +43,28 @@ async def check_commands(
         trials += [("FLUSHALL", "SYNC", "NEVER"), ("FUNCTION", "FLUSH", "NEVER")]
     trials += [("SELECT", database) for database in sorted({each for contents in files for each in contents.keys})]
     await check_trials(servers, primary, trials)
+
+
+async def refusal_of_pieces(
+    servers: Servers, primary: Primary, files: list[Contents], large_keys: LargeKeys
+) -> str | None:
+    """Return the error with which a primary would refuse to build large keys in pieces.
+
+    Commands such as RPUSH have no invalid form. So the trials are queued in a transaction, which is discarded.
+    """
+    trials: list[list[Request]] = [[("MULTI",), ("EXEC",), ("MULTI",), ("DISCARD",)]]
+    for contents in files:
+        for value_class, key in contents.large_keys.items():
+            trials.append([("MULTI",), *large_keys.example_commands(key, value_class), ("DISCARD",)])
+    # Without the rights of the first trial, the others would run. A refused DISCARD spoils the connection.
+    async with ConnectionPool(servers.options, TRANSFER_TIMEOUT_S) as pool:
+        for requests in trials:
+            with errors_of(primary.address):
+                replies = await pool.get(primary.address).call_all(requests)
+            for reply in replies:
+                if str(reply).startswith((*_REFUSALS, "EXECABORT")):
+                    return str(reply)
+    return None
 
 
 async def check_keys(servers: Servers, layout: list[Primary], files: list[Contents], reporter: Reporter) -> None:

@@ -7,11 +7,11 @@ from typing import Final
 import trio
 
 from trivet_client import Options
-from trivet_deploy.admin.backup.layout import TRANSFER_TIMEOUT_S, Primary
+from trivet_deploy.admin.backup.layout import TRANSFER_TIMEOUT_S, Primary, open_for_transfer
 from trivet_deploy.admin.backup.reporting import Reporter, TemporaryError, errors_of
 from trivet_node.replication.handshake import VALKEY_VERSION
 from trivet_node.replication.snapshot_parser import SnapshotParser
-from trivet_wire.connection import Connection, ErrorReply, connect, encode_request
+from trivet_wire.connection import Connection, ErrorReply, encode_request
 from trivet_wire.reply_reader import checked
 
 _ONLY_OWNER: Final = 0o600
@@ -30,11 +30,11 @@ class Download:
         """Raises BackupError, or OSError for the file. Without `diskless`, the server writes its own file first."""
         address = self._primary.address
         with errors_of(address):
-            connection = await connect(address, TRANSFER_TIMEOUT_S, options.tls)
+            connection = await open_for_transfer(address, options)
         try:
             with errors_of(address):
                 with trio.fail_after(TRANSFER_TIMEOUT_S):
-                    await _request(connection, options, diskless)
+                    await _request(connection, diskless)
                 data = await self._wait_until_taken(connection)
             self.taken.set()
             await self._write(connection, data)
@@ -77,9 +77,7 @@ class Download:
             return await connection.receive_bytes()
 
 
-async def _request(connection: Connection, options: Options, diskless: bool) -> None:
-    if options.username or options.password:
-        checked(await connection.call("AUTH", options.username or "default", options.password or ""))
+async def _request(connection: Connection, diskless: bool) -> None:
     checked(await connection.call("REPLCONF", "rdb-only", 1))
     # Without it, Valkey sends no snapshot that has expiring fields. Other servers reply with an error.
     await connection.call("REPLCONF", "version", VALKEY_VERSION)
