@@ -63,6 +63,12 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
             "--run", metavar="COMMAND", callback=_command, help="Shell command of your application. It gets $REDIS_URL."
         ),
         click.option(
+            "--docker-bridge",
+            is_flag=True,
+            help="Let the servers also listen on Docker's bridge, and put that address into $REDIS_URL, for an "
+            "application in containers.",
+        ),
+        click.option(
             "--setup",
             metavar="COMMAND",
             callback=_command,
@@ -180,8 +186,10 @@ def make_application(options: Mapping[str, Any], is_running: bool = False) -> Ap
         raise click.UsageError(
             "--probe, --must-work, --load and --until-exit need --run, which starts the application with $REDIS_URL"
         )
-    if (application.ready or application.learn_s or application.may_end) and not application.run:
-        raise click.UsageError("--ready, --learn and --may-end need --run")
+    if (
+        application.docker_bridge or application.ready or application.learn_s or application.may_end
+    ) and not application.run:
+        raise click.UsageError("--docker-bridge, --ready, --learn and --may-end need --run")
     if (application.learn_s or application.may_end) and is_running:
         raise click.UsageError("--learn and --may-end are about traffic, which the drill does not see with --on")
     for_probes = {

@@ -26,6 +26,7 @@ from trivet_deploy.cli.drill_plan import (
     Drill,
     kind_of,
     named_scenarios,
+    on_docker_bridge,
     plan_drills,
     possible_scenarios,
     seed_or_random,
@@ -35,6 +36,7 @@ from trivet_deploy.cli.drill_plan import (
 )
 from trivet_deploy.cli.drill_runs import run_drills
 from trivet_deploy.cli.server_options import ServerChoice, program_option, server_options
+from trivet_deploy.drills.application.runner import CannotRun
 from trivet_deploy.drills.checkers.findings import Findings
 from trivet_deploy.drills.drill import DrillOptions
 from trivet_deploy.drills.faults import DURATION_S
@@ -209,6 +211,7 @@ def drill(
     if duration_s is not None and not any(scenario.has_duration for scenario in named_scenarios(scenarios)):
         raise click.UsageError("--duration is only for the scenario random; --rounds repeats the others")
     kind = kind_of(target, servers) if own.on is None else own.find(servers, application)
+    kind = on_docker_bridge(kind) if application.docker_bridge else kind
     named = without_skipped(standard_scenarios(kind.abilities) if is_standard else named_scenarios(scenarios), skipped)
     if wait and Ability.REPLICAS not in kind.abilities:
         raise click.UsageError(f"--wait cannot run on {kind.name}: {MISSING[Ability.REPLICAS]}")
@@ -245,7 +248,7 @@ def drill(
             if files is not None:
                 with _write_errors_shown(report):
                     files.add(result)
-        elif is_standard or isinstance(result, NotRestored):
+        elif is_standard or isinstance(result, NotRestored | CannotRun):
             # An application that cannot start would only keep the user waiting for each further fault.
             break
     with _write_errors_shown(junit):

@@ -11,6 +11,7 @@ from rich.console import Console
 from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.cli.drill_on import aimed_keys
 from trivet_deploy.cli.server_options import ServerChoice
+from trivet_deploy.drills.application.containers import bridge_address
 from trivet_deploy.drills.application.runner import Application
 from trivet_deploy.drills.drill import DrillOptions
 from trivet_deploy.drills.report.junit import JUnitFile
@@ -18,6 +19,9 @@ from trivet_deploy.drills.scenarios import OUTAGE_S, SCENARIOS, Scenario
 from trivet_deploy.drills.targets.kinds import TARGETS, TargetKind
 from trivet_deploy.drills.targets.running import RunningKind
 from trivet_deploy.drills.targets.safety import obstacle
+from trivet_deploy.drills.targets.target import Ability
+from trivet_deploy.errors import LocalServerError
+from trivet_deploy.tables import printable
 from trivet_wire.units import MS_PER_S
 
 ALL = "all"
@@ -95,6 +99,16 @@ def kind_of(target: str, choice: ServerChoice) -> TargetKind:
             # This starts nothing. It finds a wrong option once, and not again in each scenario.
             layout.group().close()
     return attrs.evolve(kind, layout=layout)
+
+
+def on_docker_bridge(kind: Servers) -> TargetKind:
+    """Return the same servers for an application in containers. Raises ClickException."""
+    if isinstance(kind, RunningKind) or Ability.LINKS not in kind.abilities:
+        raise click.UsageError("--docker-bridge is for the drill's own local servers, not for --on or --target docker")
+    try:
+        return attrs.evolve(kind, bridge=bridge_address())
+    except LocalServerError as error:
+        raise click.ClickException(f"--docker-bridge: {printable(str(error))}") from error
 
 
 def possible_scenarios(

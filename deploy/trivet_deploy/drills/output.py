@@ -18,6 +18,8 @@ _ERROR: Final = re.compile(
     r"(?i:(error|exception)\b|\b(panic|fatal|critical|failed|refused|timed out|i/o timeout|broken pipe|reset by peer))"
     r"|(?i:connection (is |was )?(lost|closed))|\b(ERR|EOF|ECONN\w+|EPIPE|READONLY|NOSCRIPT|NOAUTH|CLUSTERDOWN)\b"
 )
+# Compose begins each line with the name of a container.
+_SERVICE: Final = re.compile(r"^[\w.-]+[-_]\d+ +\|( |$)")
 _FRAME: Final = re.compile(r"\s|$|#\d+ |Stack trace:|goroutine \d|Caused by: ")
 # After these lines, the error is still to come.
 _OPENING: Final = re.compile(r"Traceback \(most|Exception in thread [^\"]*:$|terminated with exception|^Process \S+:$")
@@ -83,7 +85,7 @@ def likely_error(errors: Sequence[PrintedError], since_s: float = -math.inf, act
 def _errors(output: Sequence[Line]) -> Iterator[PrintedError]:
     error: Line | None = None
     trace: list[str] = []
-    for line in output:
+    for line in (attrs.evolve(each, text=_SERVICE.sub("", each.text)) for each in output):
         if _CHAINED.match(line.text):
             error = None
         elif _FRAME.match(line.text):

@@ -51,6 +51,7 @@ class Links(LinkFaults):
         self._observing: OwnerSide | None = None
         self._endpoint: Endpoint | None = None
         self._tls_files: list[str] = []
+        self._bridge: tuple[str | None, Sequence[int]] = None, ()
         program = Program("links", f"{__package__}.relay:main", (str(self._address_path),), self._log_path)
         (self._process,) = supervisor().start([program])
 
@@ -78,6 +79,10 @@ class Links(LinkFaults):
         with self._lock:
             self._tls_files = [str(certificate), str(key)]
             self._send()
+
+    def open_bridge(self, host: str, sentinel_ports: Sequence[int]) -> None:
+        """Let the relay listen at this address too. Call it before expect()."""
+        self._bridge = host, sentinel_ports
 
     def open_endpoint(self, endpoint: Endpoint) -> None:
         with self._lock:
@@ -157,6 +162,7 @@ class Links(LinkFaults):
             "rules": [attrs.asdict(rule) for rule in self._rules],
             "endpoint": self._endpoint and attrs.asdict(self._endpoint),
             "tls_files": self._tls_files,
+            "bridge": self._bridge,
         }
         return dict(self._ask(message))
 

@@ -9,6 +9,9 @@ faults of that node, and is reset when another node takes over, unless a rule le
 With TLS, the relay decrypts what clients send, so faults and drills work as without it. The servers' ports also accept
 plain connections, which the servers and the tools use. The endpoint does not.
 
+For clients in containers, the relay also listens at Docker's bridge, except on the buses. Those clients get that
+address in place of 127.0.0.1 from sentinels, in redirections and in lists of nodes.
+
 Its owner (links.py) sends the servers, delays and rules as one line of JSON. The reply has the number of lost replies
 of each rule. After the message "observe", the connection stays open for an observer (remote_observer.py). A list
 is a drill's order about the traffic of its application, and the reply is the summary of that traffic (traffic.py).
@@ -46,6 +49,7 @@ from trivet_deploy.faults.rules import (
 )
 from trivet_deploy.faults.tap import Tap
 from trivet_deploy.faults.traffic import Traffic, Watch, WatchedServers
+from trivet_deploy.faults.translation import Published, Translator
 from trivet_deploy.network import LOOPBACK
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.process.files import replace_file
@@ -65,6 +69,8 @@ class _Relay:
         self.observer: RelaySide | None = None
         self.traffic: Traffic | None = None
         self.tls: ssl.SSLContext | None = None
+        self.bridge: str | None = None
+        self.sentinel_ports: list[int] = []
         self.primary = 0
         # How the endpoint fails, or an empty text.
         self.endpoint_failure = ""
@@ -119,6 +125,7 @@ class _Relay:
                 writer.write(json.dumps(attrs.asdict(self._order(message).summary())).encode())
                 return
             lost = self._lost
+            self.bridge, self.sentinel_ports = message["bridge"]
             self.servers = {server["port"]: Upstream(**server) for server in message["servers"]}
             self.delays = {(sender, receiver): delay_ms for sender, receiver, delay_ms in message["delays"]}
             self.rules = [Rule(**rule) for rule in message["rules"]]
@@ -144,7 +151,7 @@ class _Relay:
         if self.endpoint_failure == "refuses":
             self.stop_listening(endpoint.port)
         elif endpoint.port not in self._listeners:
-            self._listeners[endpoint.port] = [await _listen(self._accept_at_endpoint, endpoint.port)]
+            self._listeners[endpoint.port] = [await _listen(self._accept_at_endpoint, endpoint.port, self.bridge)]
 
     def _accept_at_endpoint(self) -> End:
         port = next((port for rule in self.rules if rule.kind == "endpoint" for port in rule.ports), self.primary)
@@ -182,7 +189,10 @@ class _Relay:
         elif server.port not in self._listeners:
             ports = [server.port, server.port + BUS_PORT_OFFSET] if server.has_bus else [server.port]
             self._listeners[server.port] = [
-                await _listen(partial(self._accept, server.port, port), port) for port in ports
+                await _listen(
+                    partial(self._accept, server.port, port), port, self.bridge if port == server.port else None
+                )
+                for port in ports
             ]
 
     def _accept(self, port: int, target_port: int, by_endpoint: bool = False) -> End:
@@ -266,8 +276,13 @@ class _Connection:
         assert self.near.transport is not None
         self._peer = self.near.transport.get_extra_info("peername") or self._peer
         self._tap.connection = self._peer[1]
-        if self._port == self._target_port and self._peer[0] == LOOPBACK:
+        own_host = self.near.transport.get_extra_info("sockname", [LOOPBACK])[0]
+        if self._port == self._target_port and (self._peer[0] == LOOPBACK or own_host != LOOPBACK):
             self.near.convert, self._far.convert = self._from_client, self._from_server
+            if own_host != LOOPBACK and not self._by_endpoint:
+                translator = Translator(Published(own_host), self._port in self._relay.sentinel_ports)
+                self.near.convert = lambda data: translator.from_client(self._from_client(data))
+                self._far.convert = lambda data: translator.from_server(self._from_server(data))
             self.near.finish, self._far.finish = self._client_ended, self._server_ended
             if self._relay.traffic is not None and self._sender == CLIENTS:
                 self._watch = Watch(self._relay.traffic, self._port, self._by_endpoint)
@@ -360,8 +375,9 @@ class _Connection:
             self._relay.connections.discard(self)
 
 
-async def _listen(accept: Callable[[], End], port: int) -> asyncio.Server:
-    return await asyncio.get_running_loop().create_server(accept, LOOPBACK, port, backlog=_BACKLOG)
+async def _listen(accept: Callable[[], End], port: int, bridge: str | None) -> asyncio.Server:
+    hosts = LOOPBACK if bridge is None else [LOOPBACK, bridge]
+    return await asyncio.get_running_loop().create_server(accept, hosts, port, backlog=_BACKLOG)
 
 
 def _is_dead(server: Upstream) -> bool:

@@ -82,6 +82,7 @@ class ServerGroup(ABC):
     relays_proxy = False
     # Whether the relay offers TLS to clients, with new certificates, as for `--tls`. Set it before start().
     uses_tls = False
+    _bridge: str | None = None
 
     def __init__(
         self,
@@ -409,6 +410,8 @@ class ServerGroup(ABC):
         plan = make_plan(shape, ports[: shape.node_count], ports[shape.node_count :][: shape.sentinels])
         if (self.uses_links or self.uses_tls) and not self.backend.has_own_network:
             self._links = self.environment.open_links()
+        if self._bridge is not None:
+            self._relay_process("Docker's bridge").open_bridge(self._bridge, [each.port for each in plan.sentinels])
         if self.uses_tls:
             self._offer_tls()
         for name, files in self._node_files(plan).items():
@@ -421,7 +424,7 @@ class ServerGroup(ABC):
     def _offer_tls(self) -> None:
         relay, folder = self._relay_process("TLS", "WSL or the container image"), self.environment.folder()
         try:
-            make_certificates(folder, [LOOPBACK, "localhost"])
+            make_certificates(folder, [LOOPBACK, "localhost", *filter(None, [self._bridge])])
         except (NoCertificates, OSError) as error:
             raise LocalServerError(str(error)) from error
         relay.accept_tls(folder / CERTIFICATE_FOLDER / CERTIFICATE, folder / CERTIFICATE_FOLDER / KEY)
@@ -575,6 +578,11 @@ class ServerGroup(ABC):
 def processes_of(group: ServerGroup) -> list[Server]:
     """Return the nodes and sentinels of a group, and then its proxy if it has one."""
     return group._processes()
+
+
+def listen_on_bridge(group: ServerGroup, host: str) -> None:
+    """Let containers reach a group at this address of Docker's bridge. It must use links, and not have started."""
+    group._bridge = host
 
 
 def plan_of(group: ServerGroup) -> ClusterPlan:

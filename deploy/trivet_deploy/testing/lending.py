@@ -26,9 +26,13 @@ from trivet_deploy.testing.group import ServerGroup, plan_of, processes_of
 from trivet_deploy.testing.servers import failing_as
 from trivet_deploy.testing.standalone import LocalSentinels
 
+ADDRESS_VARIABLES: Final = ("REDIS_URL", "REDIS_SENTINELS", "REDIS_CLUSTER_NODES")
 _VARIABLES: Final = (
-    *("REDIS_URL", "REDIS_SENTINELS", "REDIS_SENTINEL_SERVICE", "REDIS_CLUSTER_NODES", "REDIS_CA_FILE"),
-    *("TRIVET_FAULTS_URL", temporary.VARIABLE),
+    *ADDRESS_VARIABLES,
+    "REDIS_SENTINEL_SERVICE",
+    "REDIS_CA_FILE",
+    "TRIVET_FAULTS_URL",
+    temporary.VARIABLE,
 )
 _LINE_BYTES_MAX: Final = 200
 _TIMEOUT_S: Final = 30.0

@@ -19,6 +19,7 @@ import attrs
 import trio
 
 from trivet_deploy.admin.queries.connection import ServerConnection
+from trivet_deploy.drills.application.containers import containers_ended
 from trivet_deploy.drills.application.probe import Browser, Prober, secrets_in
 from trivet_deploy.drills.application.shell import ShellCommand, run_in_shell
 from trivet_deploy.drills.application.watcher import BRIEF_LEARN_S, OWN_NAME, Watcher
@@ -32,6 +33,7 @@ from trivet_deploy.faults.traffic import WatchedServers
 from trivet_deploy.network import LOOPBACK, free_port, release_ports
 from trivet_deploy.testing.breakable import relay_of
 from trivet_deploy.testing.group import plan_of
+from trivet_deploy.testing.lending import ADDRESS_VARIABLES
 from trivet_deploy.testing.servers import LocalServerError
 
 _INTERVAL_S: Final = 0.05
@@ -41,6 +43,16 @@ _AFTER_RETURN_S: Final = 1.0
 _NOTE_AFTER_S: Final = 3.0
 _NODE_TIMEOUT_S: Final = 10.0
 _LINES_IN_ERROR: Final = 10
+# The statuses of a shell for a program that is not executable, or not found.
+_NOT_STARTED: Final = (126, 127)
+_HANG_UP_S: Final = 0.2
+_CONTAINER_ADVICE: Final = (
+    "A container needs $REDIS_URL in its environment, and reaches it only with --docker-bridge or the host's network."
+)
+
+
+class CannotRun(LocalServerError):
+    """The load or the check cannot start. No other scenario would change that."""
 
 
 def _several(urls: str | Sequence[str]) -> Sequence[str]:
@@ -67,10 +79,15 @@ class Application:
     probe_rate: float | None = None
     probe_headers: Sequence[tuple[str, str]] = attrs.field(default=(), repr=False)
     load: str = ""
+    docker_bridge: bool = False
 
     @property
     def urls(self) -> list[str]:
         return list(dict.fromkeys([*self.probe, *self.must_work]))
+
+    @property
+    def uses_docker(self) -> bool:
+        return self.docker_bridge or "docker" in self.run
 
     @property
     def recovery_limit_s(self) -> float:
@@ -124,7 +141,7 @@ class ApplicationRunner:
         """Run the command until the block ends. Raises LocalServerError if it does not get ready."""
         # The watch begins afterwards, so that the setup's traffic does not count as the application's.
         if self._application.setup and has_failed(setup := await self._run_to_end(self._application.setup)):
-            raise _start_error(f"the setup {ending(setup)}", setup)
+            raise LocalServerError(_with_output(f"the setup {ending(setup)}", setup))
         if self.watcher is not None:
             await self.watcher.start()
         if not self._application.run:
@@ -141,6 +158,10 @@ class ApplicationRunner:
                 self._variables["PORT"] = str(port)
                 self._prober.origin = f"http://{LOOPBACK}:{port}"
             variables = await self._environment()
+            # With --on, other containers than the application's have these addresses too.
+            if self._application.uses_docker and self._target.has_relay:
+                addresses = [f"{name}={variables[name]}" for name in ADDRESS_VARIABLES if name in variables]
+                await stack.enter_async_context(containers_ended(addresses))
             has_connected = await self._connection_test(stack)
             async with (
                 trio.open_nursery() as nursery,
@@ -153,7 +174,8 @@ class ApplicationRunner:
                 if not problem:
                     yield
         if problem:
-            raise _start_error(problem, run)
+            needs_advice = self._application.uses_docker and not self._application.docker_bridge
+            raise LocalServerError(_with_output(problem, run) + f"\n{_CONTAINER_ADVICE}" * needs_advice)
 
     @asynccontextmanager
     async def probing(self) -> AsyncIterator[None]:
@@ -213,7 +235,9 @@ class ApplicationRunner:
         if not (self._application.urls or self._application.load):
             await self._stop()
         if self._application.check:
-            self._record.check = await self._run_to_end(self._application.check)
+            check = self._record.check = await self._run_to_end(self._application.check)
+            if check.status in _NOT_STARTED:
+                raise CannotRun(_with_output(f"the check {ending(check)}, so it has not started", check))
         await self._stop()
 
     @property
@@ -248,13 +272,21 @@ class ApplicationRunner:
             trio.open_nursery() as nursery,
             run_in_shell(text, variables, partial(self._add_line, load)) as shell,
         ):
-            nursery.start_soon(self._record_exit, shell, load, self._load_exited)
+            nursery.start_soon(self._follow_load, shell, load)
             yield
             if self._application.until_exit:
                 with trio.move_on_after(self._application.timeout_s):
                     await self._load_exited.wait()
                 load.timed_out = not self._load_exited.is_set()
             load.was_stopped = not self._load_exited.is_set()
+
+    async def _follow_load(self, shell: ShellCommand, load: CommandRecord) -> None:
+        """Raise CannotRun if the load fails before any fault can have caused that."""
+        status = await shell.wait()
+        if status and not shell.was_stopped and self._recorder.now_s() < self._recorder.recording.baseline_s:
+            await shell.wait_for_output()
+            raise CannotRun(_with_output(f"the load ended with status {status} before the first fault", load))
+        await self._record_exit(shell, load, self._load_exited)
 
     def _add_line(self, command: CommandRecord, text: str) -> None:
         self._recorder.add_line(command, without_passwords(text, self._passwords))
@@ -344,18 +376,21 @@ class ApplicationRunner:
 
 async def _is_listening(port: int) -> bool:
     try:
-        async with await trio.open_tcp_stream(LOOPBACK, port):
+        async with await trio.open_tcp_stream(LOOPBACK, port) as stream:
+            # Docker accepts connections at a published port at once, and closes them until the container listens.
+            with trio.move_on_after(_HANG_UP_S):
+                return bool(await stream.receive_some())
             return True
-    except OSError:
+    except (OSError, trio.BrokenResourceError):
         return False
 
 
-def _start_error(problem: str, command: CommandRecord) -> LocalServerError:
+def _with_output(problem: str, command: CommandRecord) -> str:
     lines = command.output[-_LINES_IN_ERROR:]
     # In most languages, the last lines of a crash are only its frames.
     if (error := likely_error(find_errors(command.output))) and error not in lines:
         lines[0] = error
-    return LocalServerError("\n".join([problem, *(line.text for line in lines)]))
+    return "\n".join([problem, *(line.text for line in lines)])
 
 
 def without_passwords(text: str, passwords: Iterable[str]) -> str:

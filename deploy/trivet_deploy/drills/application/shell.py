@@ -1,27 +1,35 @@
-"""Runs a shell command of the user in a process group that ends with the drill, also after kill -9."""
+"""Runs a shell command of the user in a process group that ends with the drill, also after kill -9.
+
+A command is stopped as Docker stops a container: only its main processes get SIGTERM, and they stop their own children.
+A worker that got the signal from its parent and from the drill would take the second one for an order to abort.
+"""
 
 import os
 import re
-import signal
 import subprocess
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
+import psutil
 import trio
 
 from trivet_deploy.servers.foreground import shell_status
 from trivet_deploy.testing.lending import inherited_variables
 
-# A background process kills the group when the drill closes the standard input. After SIGTERM, the shell waits for the
+_GUARD: Final = "trivet-drill-guard"
+# The guard kills the group when the drill's end closes the standard input. After SIGTERM, the shell waits for the
 # running program and passes its exit status on.
-_SCRIPT: Final = """exec 3<&0 </dev/null
-( (trap '' TERM; read -r _ <&3; kill -KILL 0) >/dev/null 2>&1 & )
+_SCRIPT: Final = f"""exec 3<&0 </dev/null
+( (trap '' TERM; exec /bin/sh -c 'read -r _ <&3; kill -KILL 0' {_GUARD}) >/dev/null 2>&1 & )
 exec 3<&-
 trap 'exit $?' TERM
 eval "shift; $1"
 """
-_STOP_TIMEOUT_S: Final = 10.0
+# Each round sends SIGTERM, and waits this long. The second signal makes Compose kill its containers, for which it
+# waits ten seconds or more itself. SIGKILL would leave them running.
+_STOP_ROUNDS_S: Final = (10.0, 5.0)
+_STOP_INTERVAL_S: Final = 0.1
 # A process that has left the group can keep the output open.
 _OUTPUT_TIMEOUT_S: Final = 2.0
 _LINE_BYTES_MAX: Final = 2000
@@ -29,30 +37,57 @@ _COLOR: Final = re.compile(r"\x1b\[[0-9;]*m")
 
 
 class ShellCommand:
-    """A command that has started."""
+    """A command that has started. `was_stopped` tells whether it still ran when stop() began."""
 
     def __init__(self, process: trio.Process) -> None:
+        self.was_stopped = False
+        self.output_ended = trio.Event()
         self._process = process
+        self._known: set[psutil.Process] = set()
 
     async def wait(self) -> int:
         """Return the exit status, as a shell reports it."""
         return shell_status(await self._process.wait())
 
+    async def wait_for_output(self) -> None:
+        """Wait until the last lines of a command that has ended have been read."""
+        with trio.move_on_after(_OUTPUT_TIMEOUT_S):
+            await self.output_ended.wait()
+
     async def stop(self) -> None:
-        """Send SIGTERM to all its processes. Kill those that are left when the command ends, or after ten seconds."""
+        """Send SIGTERM to the main processes, and to each other one once its parent is gone. Kill what remains."""
         assert self._process.stdin is not None
-        if self._process.returncode is None:
-            self._signal(signal.SIGTERM)
-            with trio.move_on_after(_STOP_TIMEOUT_S):
-                await self.wait()
-        if self._process.returncode is None:
-            self._signal(signal.SIGKILL)
+        self.was_stopped |= self._process.returncode is None
+        for limit_s in _STOP_ROUNDS_S:
+            asked = set[psutil.Process]()
+            with trio.move_on_after(limit_s):
+                while parents := self._parents():
+                    stoppers = {each.pid for each in parents} - {self._process.pid}
+                    main = {each for each, parent in parents.items() if parent not in stoppers} - asked
+                    # The shell comes first, so that it does not go on to its next command.
+                    for each in sorted(main, key=lambda each: each.pid != self._process.pid):
+                        with suppress(psutil.Error):
+                            each.terminate()
+                    asked |= main
+                    await trio.sleep(_STOP_INTERVAL_S)
+        for each in self._parents():
+            with suppress(psutil.Error):
+                each.kill()
         await self._process.stdin.aclose()
         await self.wait()
 
-    def _signal(self, number: signal.Signals) -> None:
-        with suppress(ProcessLookupError, PermissionError):
-            os.killpg(self._process.pid, number)
+    def _parents(self) -> dict[psutil.Process, int]:
+        """Return the command's living processes, each with its parent's ID. A child can have left the session."""
+        for pid in psutil.pids():
+            with suppress(OSError, psutil.Error):
+                if pid and os.getsid(pid) == self._process.pid and (member := psutil.Process(pid)) not in self._known:
+                    self._known |= {member, *member.children(recursive=True)}
+        parents = {}
+        for each in self._known:
+            with suppress(psutil.Error):
+                if each.is_running() and each.status() != psutil.STATUS_ZOMBIE and each.cmdline()[-1:] != [_GUARD]:
+                    parents[each] = each.ppid()
+        return parents
 
 
 @asynccontextmanager
@@ -72,7 +107,7 @@ async def run_in_shell(
     assert process.stdout is not None
     running = ShellCommand(process)
     async with process.stdout, trio.open_nursery() as nursery:
-        nursery.start_soon(_read_lines, process.stdout, add_line)
+        nursery.start_soon(_read_lines, process.stdout, add_line, running.output_ended)
         try:
             yield running
         finally:
@@ -81,7 +116,7 @@ async def run_in_shell(
             nursery.cancel_scope.deadline = trio.current_time() + _OUTPUT_TIMEOUT_S
 
 
-async def _read_lines(output: trio.abc.ReceiveStream, add_line: Callable[[str], None]) -> None:
+async def _read_lines(output: trio.abc.ReceiveStream, add_line: Callable[[str], None], ended: trio.Event) -> None:
     rest = b""
     async for data in output:
         *lines, rest = (rest[:_LINE_BYTES_MAX] + data).split(b"\n")
@@ -89,6 +124,7 @@ async def _read_lines(output: trio.abc.ReceiveStream, add_line: Callable[[str], 
             add_line(_text(line))
     if rest:
         add_line(_text(rest))
+    ended.set()
 
 
 def _text(line: bytes) -> str:

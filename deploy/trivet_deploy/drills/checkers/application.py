@@ -24,8 +24,8 @@ from trivet_deploy.faults.activities import NEVER, Activity, Work
 from trivet_deploy.faults.traffic import ACTIVITIES_MAX, REDIRECTIONS, Summary
 from trivet_deploy.tables import printable
 
-# The exit statuses of a command that the drill's signals have ended.
-_STOPPED: Final = (128 + signal.SIGTERM, 128 + signal.SIGKILL)
+# The exit statuses of a command that the drill's signals have ended. Compose reports SIGTERM as SIGINT.
+_STOPPED: Final = (128 + signal.SIGTERM, 128 + signal.SIGKILL, 128 + signal.SIGINT)
 _NAMED_MAX: Final = 4
 _NEWS_S: Final = 1.0
 # A few stalls of the machine cost less than a fifth of the probes.
@@ -233,6 +233,11 @@ def has_failed(command: CommandRecord) -> bool:
     return command.timed_out or (command.status != 0 and not (command.was_stopped and command.status in _STOPPED))
 
 
+def fails_drill(command: CommandRecord, application: ApplicationRecord) -> bool:
+    """How the application answers the drill's SIGTERM says nothing about a fault. A load reports its result then."""
+    return command.timed_out if command is application.run and command.was_stopped else has_failed(command)
+
+
 def ending(command: CommandRecord) -> str:
     """Return how a command ended, as the end of a sentence."""
     if command.timed_out:
@@ -245,7 +250,7 @@ def _command_failures(application: ApplicationRecord, fault_s: float | None) -> 
         if application.has_lost_data and command is not application.run:
             continue
         is_early = fault_s is not None and command.ended_s is not None and command.ended_s < fault_s
-        if has_failed(command) or (is_early and command is application.run):
+        if fails_drill(command, application) or (is_early and command is application.run):
             yield f"the {name} {ending(command)}" + (" before the first fault" if is_early else "")
 
 

@@ -6,7 +6,7 @@ from typing import Final
 
 import attrs
 
-from trivet_deploy.drills.checkers.application import Judgement, Result, activities_text, ending, has_failed
+from trivet_deploy.drills.checkers.application import Judgement, Result, activities_text, ending, fails_drill
 from trivet_deploy.drills.checkers.findings import Findings
 from trivet_deploy.drills.checkers.responses import SLOW_PROBE_MS, Phase, UrlResult
 from trivet_deploy.drills.output import find_errors, likely_error
@@ -250,7 +250,7 @@ def _application_rows(application: ApplicationRecord, findings: Findings) -> Ite
             yield Row(("missing", printable(f"{each.name}: {each.reason}")), is_bad=True)
     for name, command in application.commands.items():
         yield Row((name, command.command))
-        yield Row(("", ending(command)), has_failed(command))
+        yield Row(("", ending(command)), fails_drill(command, application))
     yield from (Row(("", printable(note))) for note in (findings.application.notes if findings.application else ()))
     slowest_ms = max((probe.latency_ms for probe in application.probes), default=0.0)
     longest_s = max((duration_s for each in _outage_durations(findings) for duration_s in each), default=0.0)

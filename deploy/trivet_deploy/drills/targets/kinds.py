@@ -17,10 +17,11 @@ _VOTERS_MIN = 3
 
 @attrs.frozen
 class TargetKind:
-    """The servers that each drill of one command starts anew."""
+    """The servers that each drill of one command starts anew. They also listen at `bridge`, an address of Docker's."""
 
     layout: Layout
     in_docker: bool = False
+    bridge: str | None = None
 
     @property
     def name(self) -> str:
@@ -62,7 +63,9 @@ class TargetKind:
     def make(self, settings: Mapping[str, str], needs: Ability) -> Target:
         """Return a target that has not started, with the settings of a scenario. Raises LocalServerError."""
         layout = attrs.evolve(self.layout, settings={**self.layout.settings, **self._adapted(settings)})
-        return GroupTarget(layout.group(_docker(layout) if self.in_docker else None), layout.shape.primaries, needs)
+        return GroupTarget(
+            layout.group(_docker(layout) if self.in_docker else None), layout.shape.primaries, needs, self.bridge
+        )
 
     def obstacle(self, settings: Mapping[str, str], needs: Ability) -> str:
         """Return why a scenario with these settings and needs cannot run, or an empty text."""

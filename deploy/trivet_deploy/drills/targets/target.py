@@ -16,8 +16,8 @@ from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.launcher.certificates import client_context
 from trivet_deploy.servers.launcher.plan import PRIMARY_NAME
 from trivet_deploy.testing.breakable import BreakableGroup
-from trivet_deploy.testing.group import plan_of
-from trivet_deploy.testing.lending import Lender
+from trivet_deploy.testing.group import listen_on_bridge, plan_of
+from trivet_deploy.testing.lending import ADDRESS_VARIABLES, Lender
 from trivet_deploy.testing.standalone import endpoint_port_of
 from trivet_wire.addresses import Address
 from trivet_wire.units import MS_PER_S
@@ -162,9 +162,12 @@ class Target(ABC):
 
 
 class GroupTarget(Target):
-    """Temporary servers, which the drill starts and ends."""
+    """Temporary servers, which the drill starts and ends. With a `bridge`, the application gets that address."""
 
-    def __init__(self, group: BreakableGroup, primaries: int, needs: Ability) -> None:
+    def __init__(self, group: BreakableGroup, primaries: int, needs: Ability, bridge: str | None = None) -> None:
+        self._bridge = bridge
+        if bridge is not None:
+            listen_on_bridge(group, bridge)
         group.uses_links = bool(needs & (Ability.LINKS | Ability.ISOLATION))
         group.uses_clocks = bool(needs & Ability.CLOCK)
         group.relays_proxy = True
@@ -237,7 +240,10 @@ class GroupTarget(Target):
         return Client(nodes[0].host, nodes[0].port, **options)
 
     def environment(self) -> dict[str, str]:
-        return self._lender.variables()
+        variables = self._lender.variables()
+        for name in variables.keys() & ADDRESS_VARIABLES if self._bridge else ():
+            variables[name] = variables[name].replace(f"{LOOPBACK}:", f"{self._bridge}:")
+        return variables
 
     def client_of(self, process: Process, options: OptionArguments) -> BaseClient[bytes]:
         options = {**options, "password": self._password}

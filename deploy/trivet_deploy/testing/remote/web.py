@@ -21,11 +21,12 @@ import msgspec
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.table import KEY, TIMEOUT, URL_VARIABLE, RequestError, checked_arguments
+from trivet_deploy.faults.translation import Published
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.signals import start_without_signals
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.remote.control import Control, Json
-from trivet_deploy.testing.remote.gateway import Gateway, Published
+from trivet_deploy.testing.remote.gateway import Gateway
 from trivet_wire.addresses import Address
 
 _LOG: Final = logging.getLogger(__name__)

@@ -232,6 +232,8 @@ async def test_a_stopped_program_reports_its_own_status():
         ("--run x --probe / --probe-header 'A: b\r\nC: d'", "expected one line"),
         ("--run x --probe / --probe-header 'Content-Length: 1'", "has no body"),
         ("--load x", "need --run"),
+        ("--docker-bridge", "need --run"),
+        ("--run x --docker-bridge --target docker", "own local servers"),
         (f"--junit {os.devnull}/drills.xml", "cannot write to"),
     ],
 )

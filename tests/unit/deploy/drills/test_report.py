@@ -236,7 +236,9 @@ STOPPED = CommandRecord("shop", 143, 11, was_stopped=True, output=[Line(-1, "hel
         (ApplicationRecord(STOPPED, probes=PROBES[:2], allowed_errors=1), "did not recover"),
         (ApplicationRecord(CommandRecord("job", 0, 1)), "before the first fault"),
         (ApplicationRecord(CommandRecord("job", 143, 5)), "status 143"),
-        (ApplicationRecord(attrs.evolve(STOPPED, status=1)), "status 1 when the drill stopped it"),
+        (ApplicationRecord(attrs.evolve(STOPPED, status=1)), ""),
+        (ApplicationRecord(attrs.evolve(STOPPED, timed_out=True)), "the application did not end in time"),
+        (ApplicationRecord(STOPPED, load=attrs.evolve(STOPPED, status=1)), "status 1 when the drill stopped it"),
         (ApplicationRecord(check=attrs.evolve(STOPPED, timed_out=True)), "the check did not end in time"),
     ],
 )

@@ -11,10 +11,10 @@ from trivet_deploy.cli.drill import drill
 from trivet_deploy.cli.fault import fault as fault_command
 from trivet_deploy.drills.scenarios import SCENARIOS
 from trivet_deploy.faults.table import FAULTS, ROWS, spelled_as
+from trivet_deploy.faults.translation import Published, Translator
 from trivet_deploy.model.settings import Shape
 from trivet_deploy.testing.chaos.draw import Abilities, Kind, chosen_kinds
 from trivet_deploy.testing.remote.control import Effects
-from trivet_deploy.testing.remote.gateway import Published, Translator
 
 NO_FAULTS = {
     *("start", "close", "replace_by", "log", "new_logs", "proxy_info"),

@@ -1,0 +1,72 @@
+"""What an application in Docker's containers needs: an address at which it reaches this machine, and a certain end."""
+
+import socket
+import subprocess
+from collections.abc import AsyncIterator, Collection
+from contextlib import asynccontextmanager, suppress
+from typing import Final
+
+import psutil
+import trio
+
+from trivet_deploy.errors import LocalServerError
+
+_TIMEOUT_S: Final = 60.0
+_INTERFACE: Final = '{{index .Options "com.docker.network.bridge.name"}}'
+
+
+def bridge_address() -> str:
+    """Return this machine's address on Docker's default bridge, which the containers of other bridges reach too.
+
+    Raises LocalServerError.
+    """
+    interface = _docker("network", "inspect", "bridge", "--format", _INTERFACE).strip()
+    for each in psutil.net_if_addrs().get(interface, ()):
+        if each.family == socket.AF_INET:
+            return str(each.address)
+    raise LocalServerError(
+        "Docker's bridge is no interface of this machine, as with Docker Desktop or rootless Docker. "
+        "Give the containers the host's network instead"
+    )
+
+
+@asynccontextmanager
+async def containers_ended(variables: Collection[str]) -> AsyncIterator[None]:
+    """At the end, kill the containers that have started during the block with one of these `NAME=VALUE`.
+
+    Containers are no children of `docker run` or Compose, and so outlive them. They are not removed, because they can
+    hold the user's data.
+    """
+    earlier = await trio.to_thread.run_sync(_running)
+    try:
+        yield
+    finally:
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(_kill_new, earlier, set(variables))
+
+
+def _running() -> set[str] | None:
+    with suppress(LocalServerError):
+        return set(_docker("ps", "--quiet").split())
+    return None
+
+
+def _kill_new(earlier: set[str] | None, variables: set[str]) -> None:
+    for container in () if earlier is None else (_running() or set()) - earlier:
+        # It may have ended meanwhile.
+        with suppress(LocalServerError):
+            found = _docker("inspect", "--format", "{{range .Config.Env}}{{println .}}{{end}}", container)
+            if variables.intersection(found.splitlines()):
+                _docker("kill", container)
+
+
+def _docker(*arguments: str) -> str:
+    try:
+        done = subprocess.run(
+            ["docker", *arguments], capture_output=True, text=True, errors="replace", check=False, timeout=_TIMEOUT_S
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise LocalServerError(f"cannot run docker: {error}") from error
+    if done.returncode:
+        raise LocalServerError(f"docker {arguments[0]} has failed: {done.stderr.strip()}")
+    return done.stdout

@@ -1,0 +1,118 @@
+"""`trivet drill --run 'docker compose up'`, by the recipe of the guide."""
+
+import json
+import os
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+import redis
+
+from tests.support.containers import IMAGE, docker, require_docker
+from tests.support.manual import examples, run_block
+from trivet_deploy.servers.backends.compose import compose_command
+
+pytestmark = [pytest.mark.release, pytest.mark.alone]
+
+(SERVICES,) = examples("docs/drills.md", "yaml", "An application in containers")
+(COMMANDS,) = examples("docs/drills.md", "sh", "An application in containers")
+DOCKERFILE = """
+FROM {image}
+COPY . /app
+HEALTHCHECK NONE
+ENV {variable}=1
+ENTRYPOINT ["python3", "/app/counting_service.py"]
+"""
+ON_HOST_NETWORK = """
+services:
+  web:
+    build: .
+    network_mode: host
+    stop_grace_period: 10m
+    environment: [REDIS_URL, PORT]
+"""
+LISTENERS = """
+import os, psutil
+host, port = os.environ["REDIS_URL"].removeprefix("redis://").split(":")
+found = [each.laddr for each in psutil.net_connections() if each.status == "LISTEN"]
+print("listens at", sorted("bridge" if each.ip == host else each.ip for each in found if each.port == int(port)))
+"""
+QUICK = "--probe-rate 3 --learn 2 --outage 4 --report drills"
+ONE_FAULT = "endpoint-resets --endpoint --allow-errors 1000"
+
+
+@pytest.fixture
+def project(tmp_path):
+    """Return a function that runs the recipe, and returns the drill's output and the application of each report."""
+    require_docker()
+    name, compose = f"drilled{os.getpid()}", shlex.join(compose_command())
+    shutil.copytree(Path(redis.__file__).parent, tmp_path / "redis")
+    shutil.copy(Path(__file__).with_name("counting_service.py"), tmp_path)
+
+    def run(commands):
+        return run_block(commands.replace("docker compose", compose), tmp_path, check=False, COMPOSE_PROJECT_NAME=name)
+
+    def drill(options, variable="SOUND", services=SERVICES, change=("", "")):
+        (tmp_path / "Dockerfile").write_text(DOCKERFILE.format(image=IMAGE, variable=variable))
+        (tmp_path / "docker-compose.yml").write_text(services)
+        build, command, clean = COMMANDS.replace(*change).splitlines()
+        output = run(f"{build} >build.log 2>&1 || cat build.log\n{command} {QUICK} {options}")
+        label = f"label=com.docker.compose.project={name}"
+        assert not docker("ps", "--quiet", "--filter", label), output
+        run(clean)
+        assert not docker("ps", "--quiet", "--all", "--filter", label)
+        return output, [json.loads(each.read_text()) for each in sorted(tmp_path.glob("drills/*.json"))]
+
+    yield drill
+    run("docker compose down --timeout 0 --volumes --rmi local")
+
+
+def results(reports):
+    return [each["application"]["result"] for each in reports]
+
+
+def test_a_sound_service_passes_on_dockers_network(project):
+    output, reports = project("")
+    assert output.endswith("\npassed\n"), output
+    assert set(results(reports)) == {"passed"}
+    # The drill has seen the traffic, and a refused connection was refused in the container too.
+    assert all(each["recording"]["application"]["traffic"]["expected"] for each in reports)
+    assert reports[1]["application"]["urls"][0]["during"]["errors"]
+
+
+def test_a_service_that_ends_at_an_error_fails(project):
+    output, reports = project("endpoint-refuses --endpoint", "BUG")
+    assert [each["application"]["cause"] for each in reports] == ["exited"], output
+
+
+@pytest.mark.parametrize(("layout", "variable"), [("--no-cluster", "USE_SENTINELS"), ("--cluster", "SOUND")])
+def test_a_container_follows_the_failover_to_another_node(project, layout, variable):
+    output, reports = project(f"kill-primary {layout} --allow-errors 1000", variable)
+    assert results(reports) == ["passed"], output
+
+
+@pytest.mark.nightly
+def test_a_service_that_ignores_sigterm_passes_on_the_hosts_network(project):
+    output, reports = project(ONE_FAULT, services=ON_HOST_NETWORK, change=("--docker-bridge", ""))
+    assert results(reports) == ["passed"], output
+
+
+@pytest.mark.nightly
+def test_without_the_bridge_the_error_names_the_option(project):
+    output, reports = project(f"{ONE_FAULT} --timeout 15", change=("--docker-bridge", ""))
+    assert not reports
+    assert "only with --docker-bridge or the host's network" in output
+
+
+@pytest.mark.nightly
+def test_a_container_that_outlives_its_command_is_killed(project):
+    output, _ = project(ONE_FAULT, change=("up'", "up --detach'"))
+    assert "the application ended with status 0 before the first fault" in output
+
+
+def test_the_servers_listen_on_no_other_interface(tmp_path):
+    require_docker()
+    (tmp_path / "look.py").write_text(LISTENERS)
+    output = run_block("trivet drill --docker-bridge --run 'python look.py'", tmp_path, check=False)
+    assert "listens at ['127.0.0.1', 'bridge']" in output
