@@ -48,6 +48,8 @@ def project(tmp_path):
     require_docker()
     name, compose = f"drilled{os.getpid()}", shlex.join(compose_command())
     shutil.copytree(Path(redis.__file__).parent, tmp_path / "redis")
+    # On Debian's Python, redis-py imports this for its asynchronous client, which the service does not use.
+    (tmp_path / "async_timeout.py").write_text("timeout = None")
     shutil.copy(Path(__file__).with_name("counting_service.py"), tmp_path)
 
     def run(commands):

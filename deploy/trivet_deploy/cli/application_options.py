@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import click
 
-from trivet_deploy.drills.application.probe import RATE, check_url, parse_header
+from trivet_deploy.drills.application.probe import RATE, Page, check_url, parse_header
 from trivet_deploy.drills.application.runner import Application
 
 _DEFAULT: Final = Application()
@@ -30,7 +30,7 @@ def _line(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -
 
 def _urls(_ctx: click.Context, _parameter: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
     try:
-        for url in values:
+        for url in (Page.parse(each).url for each in values):
             check_url(f"http://localhost{url}" if url.startswith("/") else url)
     except ValueError as error:
         raise click.BadParameter(str(error)) from error
@@ -97,7 +97,7 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
             multiple=True,
             callback=_urls,
             help="Page to request again and again. With only a path, the application gets a free port as $PORT. "
-            "Repeatable.",
+            "A method and a body can surround it, as in 'POST /orders item=tea'. Repeatable.",
         ),
         click.option(
             "--must-work",

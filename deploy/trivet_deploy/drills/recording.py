@@ -214,6 +214,7 @@ class ApplicationRecord:
     must_work            the URLs whose probes may never fail
     probe_rate           probes a second, or None if each has waited for the one before
     unsent_probes        how many were left out, because too many others were waiting for their responses
+    without_redis        the URLs during most of whose first probes Redis got no request
     """
 
     run: CommandRecord | None = None
@@ -230,6 +231,7 @@ class ApplicationRecord:
     probe_rate: float | None = None
     probe_timeout_s: float = 10.0
     unsent_probes: int = 0
+    without_redis: list[str] = attrs.Factory(list)
 
     @property
     def commands(self) -> dict[str, CommandRecord]:

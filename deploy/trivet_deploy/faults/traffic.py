@@ -9,6 +9,7 @@ Unlike a `Tap`, a `Watch` sees its connection from the first byte on. So it need
 """
 
 import hashlib
+import os
 import re
 from bisect import bisect_left
 from collections import Counter, OrderedDict, deque
@@ -90,12 +91,16 @@ class Summary:
 
 @attrs.frozen
 class WatchedServers:
-    """The servers, by their ports. Connections whose first request has the word `own_name` are not watched."""
+    """The servers, by their ports. Connections whose first request has the word `own_name` are not watched.
+
+    In the names of keys and channels, `***` replaces the `secrets`.
+    """
 
     last_slots: Sequence[int]
     sentinels: Sequence[int] = ()
     proxy: int | None = None
     own_name: str = ""
+    secrets: Sequence[str] = attrs.field(default=(), repr=False)
 
 
 class _Side(Enum):
@@ -129,6 +134,7 @@ class Traffic:
 
     def __init__(self, layout: WatchedServers, clock: Callable[[], float]) -> None:
         self.layout = layout
+        self._secrets = sorted(map(os.fsencode, layout.secrets), key=len, reverse=True)
         self.clock = clock
         self.totals = Summary()
         self.watches: set[Watch] = set()
@@ -144,6 +150,12 @@ class Traffic:
         # The keys that reads have lately not found, each with the text of that read.
         self.misses: OrderedDict[bytes, str] = OrderedDict()
         self._activities: dict[ActivityId, Activity] = {}
+
+    def shown(self, name: bytes) -> bytes:
+        """Return a key or channel without secrets. A pattern or a cut made before that could keep a part of one."""
+        for secret in self._secrets:
+            name = name.replace(secret, b"***")
+        return name[:_NAME_MAX_BYTES]
 
     def activity(self, work: Work, shard: int | None, database: int, key: str, command: str) -> Activity:
         """Return the activity of a request. None is ever dropped, because it would look as if it had ended."""
@@ -357,9 +369,9 @@ class Watch:
         key = min(words[1:-1], default=None) if name in _POPS else _first_key(words, place)
         last_slots = self._traffic.layout.last_slots
         shard = None if key is None or len(last_slots) == 1 else bisect_left(last_slots, key_slot(key))
-        key = (key or b"")[:_NAME_MAX_BYTES]
+        key = self._traffic.shown(key or b"")
         if name == b"publish" and len(words) > 1:
-            key = words[1][:_NAME_MAX_BYTES]
+            key = self._traffic.shown(words[1])
         command = self._script(name, words[1]) if work is Work.SCRIPTS and len(words) > 1 else _text(name.upper())
         activity = self._activity(work, shard, self._database, _text(key), command)
         is_write = work in (Work.WRITES, Work.SCRIPTS) and "readonly" not in flags
@@ -372,7 +384,7 @@ class Watch:
         return Activity(work, shard, database, self._traffic.patterns.of(command, key), command)
 
     def _subscription(self, channel: bytes) -> Activity:
-        return self._activity(Work.SUBSCRIPTION, None, 0, _text(channel), "subscription to")
+        return self._activity(Work.SUBSCRIPTION, None, 0, _text(self._traffic.shown(channel)), "subscription to")
 
     def _script(self, command: bytes, script: bytes) -> str:
         """Return the same name for EVAL and EVALSHA. Some applications write their values into ever new scripts."""

@@ -1,4 +1,4 @@
-"""Probes: GET requests to the application at a steady rate, as from one browser. They follow no redirect.
+"""Probes: HTTP requests to the application at a steady rate, as from one browser. They follow no redirect.
 
 Each probe has a connection of its own, and leaves whether or not earlier ones have returned. Otherwise an outage would
 meet only one request, and no pool of the application would run empty.
@@ -7,23 +7,21 @@ meet only one request, and no pool of the application would run empty.
 import os
 import re
 import string
-from collections import defaultdict, deque
-from collections.abc import Sequence
-from email.message import Message
+import time
+from collections import Counter, defaultdict, deque
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import cache
 from http import HTTPStatus
-from http.cookiejar import CookieJar, DefaultCookiePolicy
-from io import BytesIO
 from itertools import cycle
-from typing import Any, Final
+from typing import Final
 from urllib.parse import quote, urlsplit
-from urllib.request import Request
-from urllib.response import addinfourl
 
 import attrs
 import h11
 import trio
 
+from trivet_deploy.drills.application.cookies import Cookies
+from trivet_deploy.drills.application.masking import masked
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import NO_RESPONSE, ApplicationRecord, Probe
 from trivet_wire.host.certificates import trusting_context
@@ -38,9 +36,36 @@ _WARM_UP_ROUNDS: Final = 3
 _TURN_PAUSE_S: Final = 0.05
 _ABOUT_DATA: Final = frozenset(range(300, 500)) - {HTTPStatus.TOO_MANY_REQUESTS}
 _BODY_BYTES_MAX: Final = 1024 * 1024
-_SECRET_HEADER: Final = re.compile(r"(?i)auth|token|key|secret|session|password")
-# Hiding a shorter value, such as that of the cookie `consent=true`, would garble the application's output.
-_SECRET_LENGTH_MIN: Final = 6
+_WITH_METHOD: Final = re.compile(r"([A-Z]+) +(\S+)(?: +(.*))?", re.DOTALL)
+# How many probes of a page show whether it uses Redis. Fewer than the minimum say nothing.
+_TRACED_MIN: Final = 3
+_TRACED_MAX: Final = 10
+
+
+@attrs.frozen
+class Page:
+    """What a probe requests. `url` can be only a path."""
+
+    url: str
+    method: str = "GET"
+    body: str = attrs.field(default="", repr=False)
+
+    @classmethod
+    def parse(cls, text: str) -> "Page":
+        """Read `URL`, `METHOD URL` or `METHOD URL BODY`."""
+        found = _WITH_METHOD.fullmatch(text)
+        return cls(found[2], found[1], found[3] or "") if found else cls(text)
+
+
+def named_pages(texts: Iterable[str], secrets: Collection[str]) -> dict[str, tuple[str, Page]]:
+    """Return for each text a page, and its name in reports, which has neither a body nor a secret."""
+    pages, counts = {}, Counter[str]()
+    for text in dict.fromkeys(texts):
+        page = Page.parse(text)
+        name = masked(page.url if page.method == "GET" else f"{page.method} {page.url}", secrets)
+        counts[name] += 1
+        pages[text] = name if counts[name] == 1 else f"{name} ({counts[name]})", page
+    return pages
 
 
 @attrs.frozen
@@ -55,7 +80,9 @@ def check_url(url: str) -> None:
     """Raise ValueError unless a Browser can use this URL."""
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname or parts.port == 0:
-        raise ValueError("expected a URL such as http://127.0.0.1:8000/health, or a path such as /health")
+        raise ValueError(
+            "expected a URL such as http://127.0.0.1:8000/health, a path such as /health, or 'POST /orders BODY'"
+        )
     if parts.username is not None:
         raise ValueError("the URL cannot have a user or a password")
 
@@ -70,19 +97,8 @@ def parse_header(text: str) -> tuple[str, str]:
     if not colon:
         raise ValueError("expected one line such as 'Authorization: Bearer abc'")
     if name.lower() in ("content-length", "transfer-encoding"):
-        raise ValueError("a probe has no body; use --load for such requests")
+        raise ValueError("the drill sets this header itself; give a body as in --probe 'POST /orders BODY'")
     return name, value
-
-
-def secrets_in(headers: Sequence[tuple[str, str]]) -> set[str]:
-    """Return the tokens and the values of cookies, such as `abc` of `Authorization: Bearer abc`."""
-    found = set[str]()
-    for name, value in headers:
-        if name.lower() == "cookie":
-            found.update(each.partition("=")[2].strip() for each in value.split(";"))
-        elif _SECRET_HEADER.search(name):
-            found.update(value.split()[-1:])
-    return {each for each in found if len(each) >= _SECRET_LENGTH_MIN}
 
 
 class Browser:
@@ -91,15 +107,14 @@ class Browser:
     def __init__(self, timeout_s: float, headers: Sequence[tuple[str, str]] = ()) -> None:
         self._timeout_s = timeout_s
         self._headers = [(name, value) for name, value in headers if name.lower() != "cookie"]
-        given = ";".join(value for name, value in headers if name.lower() == "cookie").encode().split(b";")
-        self._given_cookies = {_cookie_name(each): each.strip() for each in given if each.strip()}
-        # An application with the settings of production marks its cookies as secure, but runs without TLS here.
-        self._jar = CookieJar(DefaultCookiePolicy(secure_protocols=("http", "https")))
+        given = ";".join(value for name, value in headers if name.lower() == "cookie")
+        # Headers are bytes, which Latin-1 keeps as they are.
+        self._cookies = Cookies(given.encode().decode("latin-1"))
 
-    async def get(self, url: str) -> Response:
+    async def request(self, page: Page) -> Response:
         try:
             with trio.fail_after(self._timeout_s):
-                return await self._get(url)
+                return await self._request(page)
         except trio.TooSlowError:
             return Response(0, f"{NO_RESPONSE} within {self._timeout_s:g} s")
         except h11.ProtocolError as error:
@@ -111,17 +126,22 @@ class Browser:
             text = os.strerror(cause.errno) if isinstance(cause, ConnectionError) and cause.errno else cause
             return Response(0, f"{type(cause).__name__}: {text}")
 
-    async def _get(self, url: str) -> Response:
-        parts, http = urlsplit(url), h11.Connection(h11.CLIENT)
-        host = parts.netloc.encode("idna").decode()
+    async def _request(self, page: Page) -> Response:
+        parts, http, body = urlsplit(page.url), h11.Connection(h11.CLIENT), os.fsencode(page.body)
         target = quote((parts.path or "/") + (f"?{parts.query}" if parts.query else ""), safe=string.punctuation)
-        own = {"host": host, "accept-encoding": "identity", "connection": "close"}
-        given = {name.lower(): value for name, value in self._headers}
-        # The jar decides by the host and the path which cookies belong to a request.
-        place = Request(f"http://{host}{target}")
-        headers = [(name.title().encode(), value.encode()) for name, value in (own | given).items()]
-        headers += self._cookies(place)
-        request = http.send(h11.Request(method="GET", target=target, headers=headers))
+        own = {"host": parts.netloc.encode("idna").decode(), "accept-encoding": "identity", "connection": "close"}
+        if body or page.method not in ("GET", "HEAD"):
+            own["content-length"] = str(len(body))
+        if body:
+            is_json = body.startswith((b"{", b"["))
+            own["content-type"] = "application/json" if is_json else "application/x-www-form-urlencoded"
+        own |= {name.lower(): value for name, value in self._headers}
+        # The application knows itself by the Host header, so that decides which cookies it may set.
+        place = re.sub(r":\d+$", "", own["host"]).lower(), target.partition("?")[0]
+        headers = [(name.title().encode(), value.encode()) for name, value in own.items()]
+        if cookies := self._cookies.header(*place, time.time()):
+            headers.append((b"Cookie", cookies.encode("latin-1")))
+        request = http.send(h11.Request(method=page.method, target=target, headers=headers)) + body
 
         is_tls = parts.scheme == "https"
         stream: trio.abc.Stream = await trio.open_tcp_stream(
@@ -136,30 +156,14 @@ class Browser:
             await trio.aclose_forcefully(stream)
         if head is None:
             return Response(0, "the connection closed before the end of the response")
-        self._keep_cookies(head, place)
+        for name, value in head.headers:
+            if name == b"set-cookie":
+                self._cookies.receive(value.decode("latin-1"), *place, time.time())
         error = f"HTTP {head.status_code} {head.reason.decode('latin-1')}".strip()
         return Response(head.status_code, error if head.status_code >= HTTPStatus.BAD_REQUEST else "")
 
-    def _cookies(self, place: Request) -> list[tuple[bytes, bytes]]:
-        self._jar.add_cookie_header(place)
-        cookies = [*self._given_cookies.values(), place.get_header("Cookie", "").encode("latin-1")]
-        return [(b"Cookie", b"; ".join(filter(None, cookies)))] if any(cookies) else []
-
-    def _keep_cookies(self, head: h11.Response, place: Request) -> None:
-        message = Message()
-        for name, value in head.headers:
-            if name == b"set-cookie":
-                message["Set-Cookie"] = value.decode("latin-1")
-                self._given_cookies.pop(_cookie_name(value), None)
-        response: Any = addinfourl(BytesIO(), message, place.full_url)
-        self._jar.extract_cookies(response, place)
-
 
 _tls_context: Final = cache(trusting_context)
-
-
-def _cookie_name(cookie: bytes) -> bytes:
-    return cookie.partition(b"=")[0].strip()
 
 
 async def _receive(stream: trio.abc.Stream, http: h11.Connection) -> h11.Response | None:
@@ -185,15 +189,22 @@ async def _receive(stream: trio.abc.Stream, http: h11.Connection) -> h11.Respons
 
 
 class Prober:
-    """Asks the `urls` in turn. `origin` is where those lead that are only a path.
+    """Asks the `pages`, given by their names, in turn. `origin` is where those lead that are only a path.
+
+    `count_requests` returns how many requests the application has sent to Redis, if the drill can see that.
 
     A probe joins the record only when all earlier ones have. So the record never shows a success after a request that
     still hangs.
     """
 
-    def __init__(self, urls: Sequence[str], browser: Browser, recorder: Recorder, record: ApplicationRecord) -> None:
+    def __init__(
+        self, pages: Mapping[str, Page], browser: Browser, recorder: Recorder, record: ApplicationRecord
+    ) -> None:
         self.origin = ""
-        self._urls = urls
+        self.count_requests: Callable[[], Awaitable[int]] | None = None
+        self._urls = pages
+        # For the first probes of each URL, whether Redis got a request meanwhile.
+        self._traces: dict[str, list[bool]] = defaultdict(list)
         self._browser = browser
         self._recorder = recorder
         self._record = record
@@ -206,12 +217,17 @@ class Prober:
         self._waiting = 0
 
     def address(self, url: str) -> str:
-        return self.origin + url if url.startswith("/") else url
+        """Return a page's name or URL with the origin."""
+        return re.sub(r"^([A-Z]+ )?(?=/)", lambda start: start[0] + self.origin, url)
+
+    async def _request(self, url: str) -> Response:
+        page = self._urls[url]
+        return await self._browser.request(attrs.evolve(page, url=self.address(page.url)))
 
     async def first_error(self) -> str:
         """Ask the URLs until one fails, and return its address and error, or an empty text."""
         for url in self._urls:
-            response = await self._browser.get(self.address(url))
+            response = await self._request(url)
             if response.error:
                 return f"{self.address(url)}: {response.error}"
             self._at_start[url] = {response.status}
@@ -234,9 +250,9 @@ class Prober:
         async with trio.open_nursery() as nursery:
             for url in cycle(self._urls):
                 if rate is None:
-                    await self._probe(url)
+                    await self._traced_probe(url)
                 elif self._waiting < WAITING_MAX:
-                    nursery.start_soon(self._probe, url)
+                    nursery.start_soon(self._traced_probe, url)
                 else:
                     self._record.unsent_probes += 1
                 # After a stall of the machine, the probes that were due do not leave all at once.
@@ -246,11 +262,27 @@ class Prober:
                 if stop.is_set():
                     return
 
+    async def _traced_probe(self, url: str) -> None:
+        """Send a probe. Before the fault, note whether Redis gets a request during it."""
+        traces, recorder = self._traces[url], self._recorder
+        if not self.count_requests or len(traces) >= _TRACED_MAX or recorder.now_s() >= recorder.recording.baseline_s:
+            await self._probe(url)
+            return
+        before = await self.count_requests()
+        await self._probe(url)
+        has_used_redis = await self.count_requests() > before
+        if recorder.now_s() < recorder.recording.baseline_s:
+            traces.append(has_used_redis)
+            # The application's other work can send a request during any probe, so one such probe proves nothing.
+            is_idle = len(traces) >= _TRACED_MIN and 2 * sum(traces) < len(traces)
+            others = [each for each in self._record.without_redis if each != url]
+            self._record.without_redis = [*others, url] if is_idle else others
+
     async def _probe(self, url: str) -> None:
         started_s, place = self._recorder.now_s(), list[Probe]()
         self._pending.append(place)
         self._waiting += 1
-        response = await self._browser.get(self.address(url))
+        response = await self._request(url)
         self._waiting -= 1
         error = response.error or self._unusual(url, response.status)
         # Once the sessions and records are gone, a page is right to redirect, or to answer 401 or 404.

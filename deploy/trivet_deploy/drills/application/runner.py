@@ -8,19 +8,18 @@ finish()    stops the command and runs the check
 """
 
 import math
-import re
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from typing import Final
-from urllib.parse import quote
 
 import attrs
 import trio
 
 from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_deploy.drills.application.containers import containers_ended
-from trivet_deploy.drills.application.probe import Browser, Prober, secrets_in
+from trivet_deploy.drills.application.masking import masked, secrets_in
+from trivet_deploy.drills.application.probe import Browser, Page, Prober, named_pages
 from trivet_deploy.drills.application.shell import ShellCommand, run_in_shell
 from trivet_deploy.drills.application.watcher import BRIEF_LEARN_S, OWN_NAME, Watcher
 from trivet_deploy.drills.checkers.application import ending, has_failed
@@ -82,8 +81,12 @@ class Application:
     docker_bridge: bool = False
 
     @property
+    def pages(self) -> list[Page]:
+        return [Page.parse(text) for text in (*self.probe, *self.must_work)]
+
+    @property
     def urls(self) -> list[str]:
-        return list(dict.fromkeys([*self.probe, *self.must_work]))
+        return [page.url for page in self.pages]
 
     @property
     def uses_docker(self) -> bool:
@@ -106,24 +109,26 @@ class ApplicationRunner:
         self._recorder = recorder
         self._has_budget = recorder.recording.has_budget
         self._calm_s = CALM_S if self._has_budget else 0.0
+        tokens = secrets_in(application.probe_headers, application.urls, [page.body for page in application.pages])
+        self._secrets = tokens | {key for each in target.processes if (key := target.options_of(each).password)}
+        pages = named_pages([*application.probe, *application.must_work], tokens)
+        self._names = [name for name, _ in pages.values()]
         self._record = ApplicationRecord(
             allowed_errors=application.allowed_errors if self._has_budget else application.allowed_errors or 0,
-            must_work=list(application.must_work),
+            must_work=[pages[text][0] for text in application.must_work],
             probe_rate=application.probe_rate,
             probe_timeout_s=application.probe_timeout_s,
         )
         browser = Browser(application.probe_timeout_s, application.probe_headers)
-        self._prober = Prober(application.urls, browser, recorder, self._record)
+        self._prober = Prober(dict(pages.values()), browser, recorder, self._record)
         self._variables: dict[str, str] = {}
         self._command: ShellCommand | None = None
         self._exited = trio.Event()
         self._load_exited = trio.Event()
         self._awaits_ready_text = bool(application.ready)
-        self._passwords = {password for each in target.processes if (password := target.options_of(each).password)}
-        self._passwords |= secrets_in(application.probe_headers)
         self.watcher: Watcher | None = None
         if target.has_relay and (application.run or needs_watcher):
-            layout = _layout(target, OWN_NAME if application.run else "")
+            layout = _layout(target, OWN_NAME if application.run else "", tokens)
             self.watcher = Watcher(relay_of(target.group), layout, recorder, application.timeout_s, self._has_run_out)
             self.watcher.record.may_end = list(application.may_end)
             if application.learn_s is not None:
@@ -131,6 +136,7 @@ class ApplicationRunner:
             elif application.until_exit and not application.load:
                 self.watcher.learn_s = BRIEF_LEARN_S
             self._record.traffic = self.watcher.record if application.run else None
+            self._prober.count_requests = self._count_requests if application.run else None
         self._record.is_unobserved = not target.has_relay
         self.can_recover = self.watcher is not None or bool(application.urls)
         if application.run or application.urls or application.load or application.check:
@@ -149,7 +155,7 @@ class ApplicationRunner:
                 raise LocalServerError(problem)
             yield
             return
-        run = self._record.run = CommandRecord(without_passwords(self._application.run, self._passwords))
+        run = self._record.run = CommandRecord(masked(self._application.run, self._secrets))
         async with AsyncExitStack() as stack:
             urls = self._application.urls
             if any(url.startswith("/") for url in urls) or (self._application.load and not urls):
@@ -243,7 +249,7 @@ class ApplicationRunner:
     @property
     def _probe_pause_s(self) -> float:
         """The time between two probes of one URL."""
-        return len(self._application.urls) / (self._record.probe_rate or math.inf)
+        return len(self._names) / (self._record.probe_rate or math.inf)
 
     def _has_run_out(self) -> bool:
         """Return whether the application has ended, or the load that has given it work."""
@@ -255,8 +261,7 @@ class ApplicationRunner:
 
     def _failing(self, since_s: float) -> list[str]:
         """Return the URLs whose probes have not yet shown that they work after this time."""
-        urls = self._application.urls
-        return [url for url in urls if not works_again(self._record.probes, url, since_s, self._calm_s)]
+        return [url for url in self._names if not works_again(self._record.probes, url, since_s, self._calm_s)]
 
     def _give_up(self, failing: list[str]) -> None:
         self.can_recover, self._record.has_probe_timed_out, self._record.unrecovered = False, bool(failing), failing
@@ -266,7 +271,7 @@ class ApplicationRunner:
         if not (text := self._application.load):
             yield
             return
-        load = self._record.load = CommandRecord(without_passwords(text, self._passwords))
+        load = self._record.load = CommandRecord(masked(text, self._secrets))
         variables = await self._environment()
         async with (
             trio.open_nursery() as nursery,
@@ -289,12 +294,16 @@ class ApplicationRunner:
         await self._record_exit(shell, load, self._load_exited)
 
     def _add_line(self, command: CommandRecord, text: str) -> None:
-        self._recorder.add_line(command, without_passwords(text, self._passwords))
+        self._recorder.add_line(command, masked(text, self._secrets))
 
     def _add_application_line(self, run: CommandRecord, text: str) -> None:
         if self._application.ready in text:
             self._awaits_ready_text = False
         self._add_line(run, text)
+
+    async def _count_requests(self) -> int:
+        summary = await trio.to_thread.run_sync(relay_of(self._target.group).summary)
+        return summary.successes + sum(summary.errors.values())
 
     async def _connection_test(self, stack: AsyncExitStack) -> Callable[[], Awaitable[bool]]:
         """Return a function that tells whether a client has connected since now."""
@@ -324,7 +333,7 @@ class ApplicationRunner:
 
     async def _wait_until_ready(self, has_connected: Callable[[], Awaitable[bool]] | None) -> str:
         """Wait for the text of --ready, and then for responses or a new connection. Return why there was none."""
-        urls = self._application.urls
+        urls = self._names
         reason = f"{self._prober.address(urls[0])} does not respond" if urls else ""
         with trio.move_on_after(self._application.timeout_s) as waiting:
             while self._awaits_ready_text and not self._exited.is_set():  # noqa: ASYNC110
@@ -364,7 +373,7 @@ class ApplicationRunner:
             await self._exited.wait()
 
     async def _run_to_end(self, text: str) -> CommandRecord:
-        record = CommandRecord(without_passwords(text, self._passwords))
+        record = CommandRecord(masked(text, self._secrets))
         async with run_in_shell(text, await self._environment(), partial(self._add_line, record)) as command:
             with trio.move_on_after(self._application.timeout_s) as waiting:
                 await command.wait()
@@ -393,18 +402,12 @@ def _with_output(problem: str, command: CommandRecord) -> str:
     return "\n".join([problem, *(line.text for line in lines)])
 
 
-def without_passwords(text: str, passwords: Iterable[str]) -> str:
-    """Hide each password that stands as a word of its own, also in the form that it has in a URL."""
-    for password in passwords:
-        for form in (quote(password, safe=""), password):
-            text = re.sub(rf"(?<![A-Za-z0-9]){re.escape(form)}(?![A-Za-z0-9])", "***", text)
-    return text
-
-
-def _layout(target: Target, own_name: str) -> WatchedServers:
+def _layout(target: Target, own_name: str, tokens: set[str]) -> WatchedServers:
     plan = plan_of(target.group)
     proxy = plan.proxies[0].port if plan.proxies else None
-    return WatchedServers([last for _, last in target.shards], [each.port for each in plan.sentinels], proxy, own_name)
+    return WatchedServers(
+        [last for _, last in target.shards], [each.port for each in plan.sentinels], proxy, own_name, list(tokens)
+    )
 
 
 async def _count_connections(nodes: list[ServerConnection]) -> int:

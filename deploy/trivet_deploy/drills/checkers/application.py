@@ -135,7 +135,7 @@ def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
         cause,
         explanation,
         remedy,
-        remarks=list(responses.untested()) if recording.has_budget else [],
+        remarks=[*responses.pointless(), *(responses.untested() if recording.has_budget else ())],
         urls=responses.urls,
         notes=notes,
         slower_rate=slower_rate,

@@ -29,6 +29,7 @@ _LIMIT_SHARE: Final = 0.8
 _TIMEOUTS_MIN: Final = 3
 # If an outage is only this much longer than --probe-timeout, frequent probes can miss a hang, too.
 _OPENING_MIN_S: Final = 1.0
+_REDIRECTS: Final = frozenset([301, 302, 303, 307, 308])
 
 
 @attrs.frozen
@@ -149,6 +150,17 @@ class Responses:
         for url, probes in self._by_url.items() if latest_s > self._began_s + _OPENING_MIN_S else ():
             if not any(self._began_s <= each.started_s <= latest_s for each in probes):
                 yield f"No probe of {url} has left early enough in the outage to show a hang. Raise --probe-rate."
+
+    def pointless(self) -> Iterator[str]:
+        """Yield a sentence for each URL whose successes say little about Redis."""
+        application = self._application
+        for url, probes in self._by_url.items():
+            statuses = {each.status for each in probes if not each.error}
+            # After a POST, a redirect is the usual success.
+            if statuses and statuses <= _REDIRECTS and url.startswith(("/", "http", "HEAD ")):
+                yield f"{url} only redirects (HTTP {min(statuses)}). If it needs a login, add --probe-header."
+            elif url in application.without_redis and url not in application.must_work:
+                yield f"{url} has answered without asking Redis. Probe a page that uses Redis, or use --must-work."
 
     def cause_of_lasting_errors(self) -> str | None:
         """Return a key of CAUSES if the last probe of a URL that has not recovered shows the reason."""

@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 import pytest
 import trio
 
-from trivet_deploy.drills.application.probe import RATE, WAITING_MAX, Browser, Prober, Response, parse_header
+from trivet_deploy.drills.application.probe import RATE, WAITING_MAX, Browser, Page, Prober, Response, parse_header
 from trivet_deploy.drills.application.runner import Application, ApplicationRunner
 from trivet_deploy.drills.checkers.findings import evaluate
 from trivet_deploy.drills.checkers.responses import CALM_S, works_again
@@ -185,9 +185,9 @@ class Site:
         self.record = ApplicationRecord(probe_rate=rate)
         recording = Recording("fault", "processes", 1, [], events=[Event(1, "node", FAULT, "killed")])
         self.recorder = Recorder(recording)
-        self.prober = Prober(urls, self, self.recorder, self.record)
+        self.prober = Prober({url: Page(url) for url in urls}, self, self.recorder, self.record)
 
-    async def get(self, url):
+    async def request(self, page):
         delay_s, status = self.answer(self.recorder.now_s())
         self.waiting += 1
         self.most_waiting = max(self.most_waiting, self.waiting)
@@ -246,12 +246,12 @@ async def run(monkeypatch, status_of, **options):
     recording = Recording("fault", "processes", 1, [(0, 16383)], has_budget=True, outage_ended_s=20)
     recorder = Recorder(recording)
 
-    async def get(_, url):
+    async def request(_, page):
         await trio.sleep(0.01)
-        status = status_of(url, recorder.now_s())
+        status = status_of(page.url, recorder.now_s())
         return Response(status, f"HTTP {status}" * (status != 200))
 
-    monkeypatch.setattr(Browser, "get", get)
+    monkeypatch.setattr(Browser, "request", request)
     application = Application(probe=["/a", "/b"], recovery_timeout_s=20, **options)
     runner = ApplicationRunner(application, TARGET, recorder, False)
     async with runner.started(), runner.probing():

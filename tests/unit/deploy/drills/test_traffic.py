@@ -10,7 +10,7 @@ import msgspec
 import pytest
 import trio
 
-from trivet_deploy.drills.application.runner import without_passwords
+from trivet_deploy.drills.application.masking import masked
 from trivet_deploy.drills.application.watcher import OWN_NAME, GapMeter, Watcher
 from trivet_deploy.drills.checkers.findings import evaluate
 from trivet_deploy.drills.recorder import Recorder
@@ -435,7 +435,7 @@ def test_no_password_or_value_is_kept(drill):
     drill.connect(OLD, ("AUTH secret", "-WRONGPASS secret"), ("SET b secret", "-ERR secret"), ("EVAL x 0 secret", ":1"))
     assert drill.summary().errors == {"WRONGPASS": 1, "ERR": 1}
     assert "secret" not in repr(drill.summary())
-    assert without_passwords("redis://:a%2Fb@h -a a/b data/base", ["a/b"]) == "redis://:***@h -a *** data/base"
+    assert masked("redis://:a%2Fb@h -a a/b data/base", ["a/b"]) == "redis://:***@h -a *** data/base"
 
 
 def test_the_usual_pause_of_an_activity_is_no_outage():
