@@ -25,9 +25,7 @@ def test_the_standard_drill_gives_the_verdict_that_the_guide_shows(tmp_path):
     shutil.copytree(ROOT / "examples/shop", tmp_path / "examples/shop")
     with Shell(tmp_path) as shell:
         output = shell.run(commands, check=False)
-    # The figures vary.
-    shown, printed = (re.sub(r"[\d.]+( m?s)?", "N", " ".join(each.split())) for each in (table, output))
-    assert shown in printed
+    assert table in output
     assert "limit its retries" in (tmp_path / "examples/shop/drills/index.html").read_text()
 
 

@@ -14,6 +14,7 @@ from trivet_deploy.cli.drill_runs import try_drill
 from trivet_deploy.cli.server_options import ServerChoice
 from trivet_deploy.drills.checkers.findings import Findings
 from trivet_deploy.drills.drill import DrillOptions
+from trivet_deploy.drills.progress import Progress
 from trivet_deploy.drills.report.terminal import print_outcome
 from trivet_deploy.drills.scenarios import SCENARIOS
 from trivet_deploy.tables import Terminal
@@ -35,7 +36,12 @@ def demo(seed: int | None, sync: bool) -> None:
     console.print(f"Under load, one primary is killed, and restarted at the end (seed {seed}).", highlight=False)
     options = DrillOptions(use_sync=sync, is_patient=sync)
     findings = try_drill(
-        SCENARIOS["kill-primary"], kind_of("processes", ServerChoice(sync=sync)), seed, options, console
+        SCENARIOS["kill-primary"],
+        kind_of("processes", ServerChoice(sync=sync)),
+        seed,
+        options,
+        console,
+        progress=Progress(console),
     )
     if not isinstance(findings, Findings):
         raise SystemExit(1)

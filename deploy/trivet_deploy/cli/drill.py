@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+from rich.console import Console
 from rich.padding import Padding
 
 from trivet_deploy.cli import drill_frameworks
@@ -24,6 +25,7 @@ from trivet_deploy.cli.drill_on import OnChoice, on_options
 from trivet_deploy.cli.drill_plan import (
     ALL,
     Drill,
+    Servers,
     kind_of,
     named_scenarios,
     on_docker_bridge,
@@ -40,6 +42,7 @@ from trivet_deploy.drills.application.runner import CannotRun
 from trivet_deploy.drills.checkers.findings import Findings
 from trivet_deploy.drills.drill import DrillOptions
 from trivet_deploy.drills.faults import DURATION_S
+from trivet_deploy.drills.recording import target_title
 from trivet_deploy.drills.report.conclusion import print_conclusion, print_standard_conclusion
 from trivet_deploy.drills.report.files import Report
 from trivet_deploy.drills.report.junit import JUnitFile
@@ -164,6 +167,9 @@ def _seconds_of_outage(_ctx: click.Context, _parameter: click.Parameter, value: 
     help="Folder for the reports.",
 )
 @click.option("--junit", type=click.Path(dir_okay=False, path_type=Path), help="File for the results as JUnit XML.")
+@click.option(
+    "--verbose", is_flag=True, help="Print the events and the details of each fault, as for a named scenario."
+)
 @on_options
 @drill_frameworks.framework_options
 def drill(
@@ -178,6 +184,7 @@ def drill(
     duration_s: int | None,
     report: Path | None,
     junit: Path | None,
+    verbose: bool,
     key: str | None,
     faults: int,
     outages: int,
@@ -214,7 +221,7 @@ def drill(
     kind = on_docker_bridge(kind) if application.docker_bridge else kind
     named = without_skipped(standard_scenarios(kind.abilities) if is_standard else named_scenarios(scenarios), skipped)
     if wait and Ability.REPLICAS not in kind.abilities:
-        raise click.UsageError(f"--wait cannot run on {kind.name}: {MISSING[Ability.REPLICAS]}")
+        raise click.UsageError(f"--wait cannot run on {target_title(kind.name)}: {MISSING[Ability.REPLICAS]}")
     shard_key = None if key is None else os.fsencode(key)
     options = DrillOptions(
         wait,
@@ -227,7 +234,7 @@ def drill(
     )
     console = Terminal()
     with _write_errors_shown(report):
-        files = None if report is None else Report(report)
+        files = None if report is None else Report(report, f"Drills on {kind.title}")
     with _write_errors_shown(junit):
         cases = None if junit is None else JUnitFile(junit, kind.name)
         chosen = possible_scenarios(named, kind, console, cases)
@@ -235,28 +242,47 @@ def drill(
     if isinstance(kind, RunningKind):
         own.confirm(kind, [each.scenario for each in drills], console)
     elif is_standard:
-        console.print(f"The faults: {', '.join(each.name for each in chosen)}", highlight=False, soft_wrap=True)
+        names = ", ".join(each.name for each in chosen)
+        console.print(f"The faults on {kind.title}, seed {drills[0].seed}: {names}", highlight=False, soft_wrap=True)
+    all_findings = _run_and_report(drills, kind, console, files, cases, is_quiet=is_standard and not verbose)
+    page = files.page if files else None
+    impossible = [each.name for each in named if each not in chosen]
+    conclude = partial(print_standard_conclusion, impossible=impossible, page=page) if is_standard else print_conclusion
+    conclude(console, all_findings, len(drills))
+    raise SystemExit(0 if sum(findings.passed for findings in all_findings) == len(drills) else 1)
+
+
+def _run_and_report(
+    drills: Sequence[Drill],
+    kind: Servers,
+    console: Console,
+    files: Report | None,
+    cases: JUnitFile | None,
+    *,
+    is_quiet: bool,
+) -> list[Findings]:
+    """Write each result as soon as it is known. Return those of the drills that have run to their end."""
     all_findings, left_out = [], list(drills)
-    for each, result, took_s in run_drills(drills, kind, console):
+    for each, result, took_s in run_drills(drills, kind, console, is_quiet):
         left_out.pop(0)
         if cases is not None:
-            with _write_errors_shown(junit):
+            with _write_errors_shown(cases.path):
                 _add_case(cases, each.name, result, took_s)
         if isinstance(result, Findings):
             all_findings.append(result)
-            print_findings(console, result, files.page if files else None)
+            if not is_quiet:
+                print_findings(console, result, files.page if files else None)
             if files is not None:
-                with _write_errors_shown(report):
+                with _write_errors_shown(files.page.parent):
                     files.add(result)
-        elif is_standard or isinstance(result, NotRestored | CannotRun):
+        elif each.options.is_standard or isinstance(result, NotRestored | CannotRun):
             # An application that cannot start would only keep the user waiting for each further fault.
             break
-    with _write_errors_shown(junit):
-        _add_left_out(cases, left_out if is_standard else [])
-    impossible = [each.name for each in named if each not in chosen]
-    conclude = partial(print_standard_conclusion, impossible=impossible) if is_standard else print_conclusion
-    conclude(console, all_findings, len(drills))
-    raise SystemExit(0 if sum(findings.passed for findings in all_findings) == len(drills) else 1)
+    if cases is not None:
+        with _write_errors_shown(cases.path):
+            for each in left_out:
+                cases.add_skipped(each.name, "the drill has ended early, because an earlier fault has not passed")
+    return all_findings
 
 
 @contextmanager
@@ -273,9 +299,3 @@ def _add_case(cases: JUnitFile, name: str, result: Findings | Exception, duratio
         cases.add(name, result, duration_s)
     else:
         cases.add_error(name, str(result), duration_s)
-
-
-def _add_left_out(cases: JUnitFile | None, drills: Sequence[Drill]) -> None:
-    if cases is not None:
-        for each in drills:
-            cases.add_skipped(each.name, "the drill has ended early, because an earlier fault has not passed")

@@ -14,6 +14,7 @@ from trivet_deploy.cli.server_options import ServerChoice
 from trivet_deploy.drills.application.containers import bridge_address
 from trivet_deploy.drills.application.runner import Application
 from trivet_deploy.drills.drill import DrillOptions
+from trivet_deploy.drills.recording import target_title
 from trivet_deploy.drills.report.junit import JUnitFile
 from trivet_deploy.drills.scenarios import OUTAGE_S, SCENARIOS, Scenario
 from trivet_deploy.drills.targets.kinds import TARGETS, TargetKind
@@ -122,7 +123,7 @@ def possible_scenarios(
         else:
             reason = kind.obstacle(scenario.settings, scenario.needs)
         if reason:
-            console.print(f"{scenario.name} cannot run on {kind.name}: {reason}")
+            console.print(f"{scenario.name} cannot run on {target_title(kind.name)}: {reason}")
             if cases is not None:
                 cases.add_skipped(scenario.name, reason)
         else:

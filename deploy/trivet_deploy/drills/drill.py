@@ -1,7 +1,8 @@
 """Runs one scenario on a target, while workers use it, and records everything."""
 
 import random
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from functools import partial
 
 import attrs
@@ -77,9 +78,9 @@ async def run_drill(
     faults = Faults(target, recorder, roles, rng, make_store, application=application)
     faults.duration_s, faults.outage_s = options.duration_s, options.outage_s
     shard = None if options.key is None else target.shard_of(int(key_slot(options.key)))
-    async with application.started(), trio.open_nursery() as observers:
+    async with _shown(show, recorder), application.started(), trio.open_nursery() as observers:
         recorder.restart_clock()
-        observers.start_soon(show, recorder)
+        recorder.begin("watching the usual work")
         _observe_servers(observers, target, roles, recorder)
         async with application.probing():
             async with worker_client(target.client, client_options) as client, trio.open_nursery() as load:
@@ -91,6 +92,7 @@ async def run_drill(
                     await trio.sleep(_STEADY_S)
                 else:
                     load.start_soon(application.watcher.run, stop)
+                recorder.begin("the outage", options.duration_s if scenario.has_duration else options.outage_s or 0)
                 with trio.move_on_after(_time_limit_s(scenario, target, options)):
                     await scenario.run(faults)
                 if is_served := await faults.served():
@@ -99,12 +101,21 @@ async def run_drill(
                 stop.set()
                 load.cancel_scope.relative_deadline = RECOVERY_TIMEOUT_S if options.is_patient else 0
             recording.ended_s = recorder.now_s()
+            recorder.begin("bringing all servers back")
             await _read_state(faults, recorder)
             await application.settle(has_waited=is_served)
         if options.application.check:
             await _remove_own_keys(target)
         await application.finish()
         observers.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def _shown(show: Show, recorder: Recorder) -> AsyncIterator[None]:
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(show, recorder)
+        yield
+        nursery.cancel_scope.cancel()
 
 
 def _observe_servers(nursery: trio.Nursery, target: Target, roles: RoleObserver, recorder: Recorder) -> None:

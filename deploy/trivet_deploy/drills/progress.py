@@ -1,7 +1,13 @@
-"""Shows a drill while it runs: events as lines, and on a terminal the current state of each shard below them."""
+"""Shows a drill while it runs: its events as lines, and where it stands.
+
+A terminal has the position, and the current state of each shard, below the events. A pipe gets a line with the position
+every ten seconds.
+"""
 
 import math
+import time
 from collections import Counter
+from contextlib import AbstractContextManager
 from itertools import takewhile
 from typing import Final
 
@@ -12,7 +18,7 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from trivet_deploy.drills.recorder import Recorder
+from trivet_deploy.drills.recorder import Phase, Recorder
 from trivet_deploy.drills.recording import FAULT, Recording, Role, shard_of
 from trivet_deploy.drills.report.timeline import Entry, recorded_entries, slots_text
 from trivet_deploy.histories.operations import Operation
@@ -27,36 +33,84 @@ _RATE_WINDOW_S: Final = 1.0
 # No operation takes longer.
 _OPERATION_MAX_S: Final = 3.0
 _BRIEF_EVENTS_MAX: Final = 4
+_SILENCE_MAX_S: Final = 10.0
+_ESTIMATE_STEP_S: Final = 10
 _COLORS: Final = {Role.PRIMARY: "bold green", Role.DOWN: "bold red", Role.PAUSED: "bold yellow"}
 _ENTRY_COLORS: Final = {FAULT: "bold red", "+switch-master": "bold green"}
 
 
-class Progress:
-    """Prints each event once. Call show() once for each drill.
+@attrs.frozen
+class Position:
+    """A drill among those of one command. Each is expected to take `usual_s`."""
 
-    If it `is_brief`, it prints only the first few faults, repairs and new primaries. A terminal shows each later one
-    until the next one replaces it.
+    name: str
+    number: int
+    count: int
+    usual_s: float
+    started_s: float = attrs.Factory(time.monotonic)
+
+    @property
+    def label(self) -> str:
+        return f"fault {self.number} of {self.count}, {self.name}"
+
+    def status(self, phase: Phase, phase_left_s: float = 0.0) -> str:
+        """Return, for example, "fault 2 of 4, kill-primary: the outage, 12 s more; about 1 min 40 s left"."""
+        own_s = max(self.usual_s - (time.monotonic() - self.started_s), 0 if phase.is_limit else phase_left_s, 1)
+        left_s = own_s + (self.count - self.number) * self.usual_s
+        minutes, seconds = divmod(math.ceil(left_s / _ESTIMATE_STEP_S) * _ESTIMATE_STEP_S, 60)
+        left = " ".join(f"{count} {unit}" for count, unit in ((minutes, "min"), (seconds, "s")) if count)
+        more = f", {'up to ' * phase.is_limit}{math.ceil(phase_left_s)} s more" if phase_left_s > 0 else ""
+        return f"{self.label}: {phase.text}{more}; about {left} left"
+
+
+class Progress:
+    """Prints each event once. Call starting_servers() and show() once for each drill.
+
+    If it `is_brief`, it prints only the first few faults, repairs and new primaries, and if it also `is_quiet`, none.
+    A terminal shows each later one until the next one replaces it.
     """
 
-    def __init__(self, console: Console, is_brief: bool = False) -> None:
+    def __init__(
+        self, console: Console, is_brief: bool = False, position: Position | None = None, is_quiet: bool = False
+    ) -> None:
+        self.is_brief = is_brief
         self._console = console
-        self._is_brief = is_brief
+        self._position = position
+        self._events_max = 0 if is_quiet else _BRIEF_EVENTS_MAX
         self._printed = 0
         self._latest: list[Text] = []
         self._shown_until_s = -math.inf
 
+    def starting_servers(self) -> AbstractContextManager[object]:
+        if self._position is None:
+            return self._console.status("waiting for the servers")
+        status = styled(self._position.status(Phase("starting the servers")), "")
+        if not self._console.is_terminal:
+            self._console.print(status, soft_wrap=True)
+        return self._console.status(status)
+
     async def show(self, recorder: Recorder) -> None:
         """Show the drill until cancelled."""
-        recording = recorder.recording
+        recording, told_s = recorder.recording, trio.current_time()
         with Live(console=self._console, auto_refresh=False, transient=True) as live:
             try:
                 while True:
-                    self._print_events(recording, recorder.now_s() - _DELAY_S)
+                    # The drill's clock begins anew when the application is ready.
+                    if recorder.has_begun:
+                        self._print_events(recording, recorder.now_s() - _DELAY_S)
                     if self._console.is_terminal:
-                        live.update(Group(*self._latest, present_state(recording, recorder.now_s())), refresh=True)
+                        state = present_state(recording, recorder.now_s())
+                        live.update(Group(*self._latest, state, *self._status(recorder.phase)), refresh=True)
+                    elif self._position and trio.current_time() >= told_s + _SILENCE_MAX_S:
+                        self._console.print(*self._status(recorder.phase), soft_wrap=True)
+                        told_s = trio.current_time()
                     await trio.sleep(_INTERVAL_S)
             finally:
                 self._print_events(recording, math.inf)
+
+    def _status(self, phase: Phase) -> list[Text]:
+        left_s = phase.ends_at_s - trio.current_time()
+        return [styled(self._position.status(phase, left_s), "bold")] if self._position else []
 
     def _print_events(self, recording: Recording, until_s: float) -> None:
         recent = [event for event in recording.events if event.time_s > self._shown_until_s - _CONTEXT_S]
@@ -69,10 +123,10 @@ class Progress:
         name = styled(f" ({entry.event})" if entry.event else "", "dim")
         text = styled(entry.text, _ENTRY_COLORS.get(entry.event or entry.source, ""))
         line = Text.assemble(f"{entry.time_s:7.2f} s  ", text, name)
-        if not self._is_brief:
+        if not self.is_brief:
             self._console.print(line, soft_wrap=True)
         elif not entry.is_routine and entry.source not in ("sentinels", "application"):
-            if self._printed < _BRIEF_EVENTS_MAX:
+            if self._printed < self._events_max:
                 self._console.print(line, no_wrap=True, overflow="ellipsis")
                 self._printed += 1
             else:

@@ -3,6 +3,7 @@
 import re
 from collections import Counter
 
+import attrs
 import trio
 
 from trivet_deploy.drills.output import is_about_error
@@ -16,11 +17,22 @@ _LINES_MAX = 2000
 _REPEATS_MAX = 5
 
 
+@attrs.frozen
+class Phase:
+    """What a drill does now. It ends at about `ends_at_s` of trio's clock, or at the latest then if that `is_limit`."""
+
+    text: str
+    ends_at_s: float = 0.0
+    is_limit: bool = False
+
+
 class Recorder:
     """Records one drill, which starts now."""
 
     def __init__(self, recording: Recording) -> None:
         self.recording = recording
+        self.phase = Phase("starting the application")
+        self.has_begun = False
         self._start_s = trio.current_time()
         self._roles: dict[str, tuple[Role, int | None]] = {}
         self._error_lines: Counter[str] = Counter()
@@ -29,10 +41,15 @@ class Recorder:
         """Return the seconds since the start of the drill."""
         return trio.current_time() - self._start_s
 
+    def begin(self, text: str, seconds: float = 0.0, *, is_limit: bool = False) -> None:
+        """Tell the user what the drill does from now on. This is no part of the recording."""
+        self.phase = Phase(text, trio.current_time() + seconds, is_limit)
+
     def restart_clock(self) -> None:
         """Let the drill start now, after the start of the application. Its output so far gets negative times."""
         passed_s = self.now_s()
         self._start_s += passed_s
+        self.has_begun = True
         if self.recording.application is not None and (run := self.recording.application.run) is not None:
             run.output = [Line(line.time_s - passed_s, line.text) for line in run.output]
             if run.ended_s is not None:

@@ -292,7 +292,7 @@ class Recording:
 
     @property
     def target_text(self) -> str:
-        return f"{self.target} with --sync" if self.uses_sync else self.target
+        return target_title(self.target) + " with --sync" * self.uses_sync
 
     @property
     def faults(self) -> list[Event]:
@@ -341,6 +341,11 @@ class Recording:
         """Return the recording that to_json() wrote."""
         # The decoder of msgspec refuses the lone surrogates that stand for bytes of a command line.
         return msgspec.convert(json.loads(text), cls)
+
+
+def target_title(name: str) -> str:
+    """Return what people read in place of a target's name, which the JSON report and JUnit keep."""
+    return "one address" if name.endswith("-with-endpoint") else name
 
 
 def shard_of(slot: int, shards: Sequence[tuple[int, int]]) -> int:

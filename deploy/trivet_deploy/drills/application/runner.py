@@ -208,11 +208,14 @@ class ApplicationRunner:
         started_s, limit_s = self._recorder.now_s(), self._application.recovery_limit_s + round(2 * pause_s)
         has_noted = False
         while self.can_recover:
+            left_s = started_s + limit_s - self._recorder.now_s()
+            self._recorder.begin("waiting for the application to recover", left_s, is_limit=True)
             is_over = self._is_hopeless() or self._recorder.now_s() > started_s + limit_s
             has_run_out = self._has_run_out()
             works = self.watcher is None or await self.watcher.has_recovered(limit_s)
             failing = self._failing(started_s)
             if works and not failing:
+                self._recorder.begin("the application has recovered")
                 return
             if is_over or (has_run_out and not failing):
                 self._give_up(failing)
@@ -235,12 +238,14 @@ class ApplicationRunner:
     async def finish(self) -> None:
         """Stop the command and run the check. With probes or a load, the application still runs during the check."""
         if self._application.until_exit and self._record.run is not None and not self._application.load:
+            self._recorder.begin("waiting for the application's end", self._application.timeout_s, is_limit=True)
             with trio.move_on_after(self._application.timeout_s):
                 await self._exited.wait()
             self._record.run.timed_out = not self._exited.is_set()
         if not (self._application.urls or self._application.load):
             await self._stop()
         if self._application.check:
+            self._recorder.begin("running the check", self._application.timeout_s, is_limit=True)
             check = self._record.check = await self._run_to_end(self._application.check)
             if check.status in _NOT_STARTED:
                 raise CannotRun(_with_output(f"the check {ending(check)}, so it has not started", check))
@@ -280,6 +285,7 @@ class ApplicationRunner:
             nursery.start_soon(self._follow_load, shell, load)
             yield
             if self._application.until_exit:
+                self._recorder.begin("waiting for the load's end", self._application.timeout_s, is_limit=True)
                 with trio.move_on_after(self._application.timeout_s):
                     await self._load_exited.wait()
                 load.timed_out = not self._load_exited.is_set()
@@ -369,6 +375,7 @@ class ApplicationRunner:
     async def _stop(self) -> None:
         if self._command is not None and self._record.run is not None and not self._exited.is_set():
             self._record.run.was_stopped = True
+            self._recorder.begin("stopping the application")
             await self._command.stop()
             await self._exited.wait()
 

@@ -87,9 +87,9 @@ def make_chart(findings: Findings) -> Chart:
         marks=make_marks(make_timeline(findings), axis.end_s),
         plots=[
             *_traffic_plots(application.traffic, axis),
-            _rate_plot("worker ops/s", "operations", [each.operations_per_s for each in bins], bins, axis),
-            _rate_plot("worker errors/s", "errors", [each.errors_per_s for each in bins], bins, axis),
-            _latency_plot("worker latency", bins, axis),
+            _rate_plot("drill's ops/s", "operations", [each.operations_per_s for each in bins], bins, axis),
+            _rate_plot("drill's errors/s", "errors", [each.errors_per_s for each in bins], bins, axis),
+            _latency_plot("drill's latency", bins, axis),
         ],
         readouts=[axis.span(each.start_s, each.end_s, "readout", "", _readout(each)) for each in bins],
         lanes=[*_application_lanes(application, bins, axis), *_lanes(findings, axis)],
@@ -209,7 +209,7 @@ def _area(bins: Sequence[Bin], heights: Sequence[float], axis: _Axis) -> str:
     return f"M0 {_HEIGHT}{''.join(steps)}V{_HEIGHT}Z"
 
 
-def _readout(each: Bin, source: str = "workers") -> str:
+def _readout(each: Bin, source: str = "the drill's own clients") -> str:
     rates = (
         f"{each.start_s:.2f} s, {source}: {each.operations_per_s:.0f} operations/s, {each.errors_per_s:.0f} errors/s"
     )

@@ -1,6 +1,7 @@
 """Writes the results of drills into a folder."""
 
 import json
+import math
 from pathlib import Path
 from typing import Final
 
@@ -41,44 +42,48 @@ class Section:
     advice: list[str] = attrs.Factory(list)
     application: Table | None = None
     responses: Table | None = None
+    anchor: str = "drill"
 
 
 class Report:
     """A folder with a JSON file for each drill, and `index.html` for all.
 
-    The page is complete after each drill, so an interruption loses nothing.
+    The page is complete after each drill, so an interruption loses nothing. It has the worst failures first.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, heading: str = "Drills") -> None:
         folder.mkdir(parents=True, exist_ok=True)
         self.page = folder / "index.html"
         self._folder = folder
-        self._rows: list[SummaryRow] = []
-        self._sections: list[Section] = []
+        self._heading = heading
+        self._drills: list[tuple[float, SummaryRow, Section]] = []
 
     def add(self, findings: Findings) -> None:
         """Write the results of one more drill."""
         recording = findings.recording
-        self._rows.append(summary_row(findings))
-        title = f"{recording.scenario} on {recording.target_text}"
+        number, headline = len(self._drills) + 1, findings.headline
+        title = recording.scenario + ("" if recording.has_budget else f" on {recording.target_text}")
         tables = make_tables(findings, _LOST_WRITES_MAX)
-        self._sections.append(
-            Section(
-                title,
-                verdict(findings),
-                verdict_color(findings),
-                [*map(printable, findings.application_failures), *printed_errors(findings)],
-                make_chart(findings),
-                # The chart has its own list of the events.
-                [table for table in tables if table.title not in (RESPONSES, APPLICATION, TIMELINE)],
-                advice=findings.advice,
-                application=next((table for table in tables if table.title == APPLICATION), None),
-                responses=next((table for table in tables if table.title == RESPONSES), None),
-            )
+        section = Section(
+            title,
+            verdict(findings),
+            verdict_color(findings),
+            [*map(printable, findings.application_failures), *printed_errors(findings)],
+            make_chart(findings),
+            # The chart has its own list of the events.
+            [table for table in tables if table.title not in (RESPONSES, APPLICATION, TIMELINE)],
+            advice=findings.advice,
+            application=next((table for table in tables if table.title == APPLICATION), None),
+            responses=next((table for table in tables if table.title == RESPONSES), None),
+            anchor=f"drill-{number}",
         )
-        name = f"{len(self._rows):02}-{recording.scenario}-{recording.target}.json"
+        row = attrs.evolve(summary_row(findings), anchor=section.anchor)
+        self._drills.append((headline.severity if headline else math.inf, row, section))
+        self._drills.sort(key=lambda each: each[0])
+        name = f"{number:02}-{recording.scenario}-{recording.target}.json"
         (self._folder / name).write_text(json.dumps(attrs.asdict(findings)))
-        write_sections(self.page, "Drills", summary_table(self._rows), self._sections)
+        summary = summary_table([row for _, row, _ in self._drills])
+        write_sections(self.page, self._heading, summary, [each for _, _, each in self._drills])
 
 
 def write_sections(page: Path, heading: str, summary: Table, sections: list[Section]) -> None:

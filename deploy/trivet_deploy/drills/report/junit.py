@@ -18,7 +18,7 @@ class JUnitFile:
 
     def __init__(self, path: Path, target: str) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
-        self._path = path
+        self.path = path
         self._target = target
         self._root = ElementTree.Element("testsuites")
         self._suite = ElementTree.SubElement(self._root, "testsuite", name="trivet drill")
@@ -56,7 +56,7 @@ class JUnitFile:
         for attribute, elements in _COUNTS.items():
             self._suite.set(attribute, str(len(self._suite.findall(elements))))
         self._suite.set("time", f"{sum(float(case.attrib['time']) for case in self._suite):.3f}")
-        ElementTree.ElementTree(self._root).write(self._path, encoding="utf-8", xml_declaration=True)
+        ElementTree.ElementTree(self._root).write(self.path, encoding="utf-8", xml_declaration=True)
 
 
 def _add_problem(case: ElementTree.Element, kind: str, text: str, message: str = "") -> None:

@@ -24,10 +24,11 @@ _NAMES_SHOWN: Final = 2
 
 @attrs.frozen
 class Row:
-    """`is_bad` marks a result that should be zero, and is not."""
+    """`is_bad` marks a result that should be zero, and is not. The first cell links to the `anchor`, if any."""
 
     cells: Sequence[str]
     is_bad: bool = False
+    anchor: str = ""
 
 
 @attrs.frozen
@@ -36,6 +37,7 @@ class SummaryRow:
 
     cells: Mapping[str, str]
     is_bad: bool
+    anchor: str = ""
 
 
 @attrs.frozen
@@ -62,20 +64,20 @@ def make_tables(findings: Findings, lost_writes_max: int) -> list[Table]:
             note=_probes_note(findings),
         ),
         Table(APPLICATION, ("", ""), list(_application_rows(application, findings)), is_numeric=False),
-        Table("Data of the drill's workers", ("", ""), list(data_rows(findings)), note=data_note(findings)),
+        Table("Data of the drill's own clients", ("", ""), list(data_rows(findings)), note=data_note(findings)),
         Table(
-            "After each fault, for the drill's workers",
+            "After each fault, for the drill's own clients",
             ("fault", "writes stop", "detected", "elected", "promoted", "writes work"),
             _failover_rows(findings),
             note=_failover_note(findings),
         ),
-        Table("Outages for the drill's workers", ("", "number", "longest", "in total"), _outage_rows(findings)),
+        Table("Outages for the drill's own clients", ("", "number", "longest", "in total"), _outage_rows(findings)),
         Table(
-            "Latency of the drill's workers around the fault",
+            "Latency of the drill's own clients around the fault",
             ("", "operations", "errors", "median", "99 %", "slowest"),
             _latency_rows(findings),
         ),
-        Table("Errors of the drill's workers", ("times", "error"), _error_rows(findings), is_numeric=False),
+        Table("Errors of the drill's own clients", ("times", "error"), _error_rows(findings), is_numeric=False),
         Table("Lost writes", ("key", "acknowledged"), _lost_rows(findings, lost_writes_max)),
         Table(TIMELINE, ("seconds", "", ""), _timeline_rows(findings), is_numeric=False),
         *(_output_table(name, command) for name, command in application.commands.items()),
@@ -86,7 +88,7 @@ def make_tables(findings: Findings, lost_writes_max: int) -> list[Table]:
 def summary_table(rows: Sequence[SummaryRow]) -> Table:
     """Return the table of all drills."""
     headings = [heading for heading in rows[0].cells if any(row.cells[heading] for row in rows)]
-    filled = [Row([row.cells[heading] for heading in headings], row.is_bad) for row in rows]
+    filled = [Row([row.cells[heading] for heading in headings], row.is_bad, row.anchor) for row in rows]
     return Table("Summary", headings, filled, is_numeric=False)
 
 
@@ -102,12 +104,20 @@ def summary_row(findings: Findings) -> SummaryRow:
         "writes stopped": seconds_text(max(map(sum, _outage_durations(findings)))),
         "lost writes": f"{len(findings.lost_writes)} of {findings.acknowledged_writes}",
         "stale reads": str(len(findings.stale_reads)),
-        "worker errors": str(sum(findings.errors.values())),
+        "drill's errors": str(sum(findings.errors.values())),
         "failed probes": f"{sum(bool(probe.error) for probe in probes)} of {len(probes)}" if probes else "",
         "seed": str(recording.seed),
     }
     if recording.has_budget:
-        cells = {"fault": recording.scenario, **budget_cells(findings), "result": verdict(findings)}
+        headline = findings.headline
+        cells = {
+            "fault": recording.scenario,
+            "result": verdict(findings),
+            "how bad": headline.harm if headline else "",
+            "cause": printable(headline.cause) if headline else "",
+            "remedy": headline.remedy if headline else "",
+            **budget_cells(findings),
+        }
     return SummaryRow(cells, not findings.passed)
 
 
@@ -256,7 +266,9 @@ def _application_rows(application: ApplicationRecord, findings: Findings) -> Ite
     longest_s = max((duration_s for each in _outage_durations(findings) for duration_s in each), default=0.0)
     if longest_s and (longer_ms := slowest_ms - longest_s * MS_PER_S) >= SLOW_PROBE_MS:
         longer, advice = seconds_text(longer_ms / MS_PER_S), "Look at the timeouts and retries of your client."
-        yield Row(("probes", f"The slowest took {longer} longer than the workers' longest outage. {advice}"))
+        yield Row(
+            ("probes", f"The slowest took {longer} longer than the longest outage of the drill's own clients. {advice}")
+        )
 
 
 def _output_table(name: str, command: CommandRecord) -> Table:

@@ -25,8 +25,8 @@ _DATA_ROLES: Final = (Role.PRIMARY, Role.REPLICA)
 
 @attrs.frozen
 class Entry:
-    """One line of the timeline. `source` is `fault`, `repair`, `sentinels`, `nodes`, `workers` or `drill`,
-    or `application` for the user's own.
+    """One line of the timeline. `source` is `fault`, `repair`, `sentinels`, `nodes`, `drill`,
+    `drill's clients`, or `application` for the user's own.
 
     `event` is the name of a sentinel's event, such as `+switch-master`. An entry `is_routine` if it is a usual step of
     each failover, such as a vote. The page of the report folds those.
@@ -50,11 +50,11 @@ def make_timeline(findings: Findings) -> list[Entry]:
         entries.append(Entry(double.started_s, "nodes", text))
     for outage in findings.outages:
         slots = slots_text(recording.shards[outage.shard])
-        entries.append(Entry(outage.started_s, "workers", f"writes to {slots} stop"))
+        entries.append(Entry(outage.started_s, "drill's clients", f"writes to {slots} stop"))
         if outage.ended_s is not None:
             duration_s = outage.ended_s - outage.started_s
             entries.append(
-                Entry(outage.ended_s, "workers", f"writes to {slots} succeed again after {duration_s:.2f} s")
+                Entry(outage.ended_s, "drill's clients", f"writes to {slots} succeed again after {duration_s:.2f} s")
             )
     return sorted(entries, key=lambda entry: entry.time_s)
 

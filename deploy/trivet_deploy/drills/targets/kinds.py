@@ -36,6 +36,18 @@ class TargetKind:
         return name + "-with-proxy" * layout.proxy + "-with-endpoint" * layout.endpoint
 
     @property
+    def title(self) -> str:
+        """How an application reaches these servers."""
+        layout = self.layout
+        ways = {
+            "one address": layout.endpoint,
+            "the proxy": layout.proxy,
+            "a cluster": layout.shape.is_cluster,
+            "sentinels": layout.shape.sentinels,
+        }
+        return next((way for way, applies in ways.items() if applies), "a single server")
+
+    @property
     def explanation(self) -> str:
         return f"{self.layout}, in the containers of docker-compose.yml" if self.in_docker else str(self.layout)
 

@@ -52,6 +52,7 @@ class RunningKind:
     say: Callable[[str], None]
     key_prefix: str = attrs.Factory(lambda: f"trivet-drill:{secrets.token_hex(4)}:")
     name = "your-servers"
+    title = "your servers"
     # The scenarios that these servers permit are in `safety`. A healthy system has replicas.
     abilities = Ability.REPLICAS | Ability.FAILOVER
 

@@ -59,7 +59,7 @@ def test_the_standard_drill_judges_what_users_meet(bug, fault, options, cause, t
     assert (account["url"], account["before"]["errors"]) == ("/account", {}), output
     assert account["during"]["errors"], output
     if cause is None:
-        assert f"\npassed: {fault}" in output
+        assert f", {fault}: passed (" in output
     assert ("begins again with --probe-rate" in " ".join(output.split())) == (bug == "limited")
 
 

@@ -81,7 +81,7 @@ def planned(monkeypatch: pytest.MonkeyPatch):
         monkeypatch.setattr("trivet_deploy.cli.drill.run_drills", lambda *call: calls.append(call) or [])
         # Without a result, nothing has passed.
         assert CliRunner().invoke(drill, arguments).exit_code == 1
-        ((drills, kind, _),) = calls
+        ((drills, kind, *_),) = calls
         return [each.name for each in drills], drills[0].options, kind.layout.shape.down_after_ms
 
     return plan

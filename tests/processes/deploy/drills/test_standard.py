@@ -30,9 +30,12 @@ def drill(bug, options, directory):
     done = subprocess.run(
         [*TRIVET, "drill", *words, *options.split()], capture_output=True, text=True, check=False, timeout=400
     )
-    assert "\nfault " in done.stdout, done.stdout + done.stderr
-    *rows, _, last = done.stdout.rpartition("\nfault ")[2].splitlines()[1:]
-    return done.returncode, {row.split()[0]: re.split(r"  +", row.strip())[-1] for row in rows}, last
+    results = dict(re.findall(r"(?m)^fault \d of \d, (\S+): (.*) \(", done.stdout))
+    assert results, done.stdout + done.stderr
+    # Only the faults that have not passed get a row in the table at the end.
+    rows = re.findall(r"(?m)^([a-z]+-\S+)  ", done.stdout)
+    assert rows == [name for name, result in results.items() if "passed" not in result], done.stdout
+    return done.returncode, results, done.stdout.splitlines()[-1]
 
 
 def only(names, of):

@@ -56,7 +56,8 @@ def run_drill(directory, mode, *options, status):
     output = done.stdout + done.stderr
     sys.stdout.write(output)
     assert done.returncode == status
-    assert len(output.splitlines()) <= 20
+    # A terminal shows the position in a line that disappears.
+    assert len([line for line in output.splitlines() if not line.startswith("fault 1 of 1")]) <= 20
     assert not re.search("s3cr|worker", output)
     return output
 

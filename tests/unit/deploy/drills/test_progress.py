@@ -1,12 +1,14 @@
 """What `trivet drill` shows while it runs."""
 
 import io
+from types import SimpleNamespace
 
 import trio
 import trio.testing
 from rich.console import Console
 
-from trivet_deploy.drills.progress import Progress, present_state
+from trivet_deploy.drills import progress
+from trivet_deploy.drills.progress import Position, Progress, present_state
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import FAULT, Recording, Role
 from trivet_deploy.histories.operations import Kind
@@ -17,7 +19,9 @@ SWITCH = "x 127.0.0.1 7001 127.0.0.1 7002"
 
 def new_recorder() -> Recorder:
     ports = {"node-1": 7001, "node-2": 7002}
-    return Recorder(Recording("kill-primary", "processes", 1, [(0, 8191), (8192, 16383)], ports))
+    recorder = Recorder(Recording("kill-primary", "processes", 1, [(0, 8191), (8192, 16383)], ports))
+    recorder.restart_clock()
+    return recorder
 
 
 def text_of(console: Console) -> str:
@@ -51,6 +55,26 @@ async def test_a_brief_progress_takes_four_rows(autojump_clock: trio.testing.Moc
             recorder.add_event("node-1", FAULT, "killed " * 30)
         await Progress(console, is_brief=True).show(recorder)
     assert [line.split()[2] for line in text_of(console).splitlines()] == ["node-1:"] * 4
+
+
+async def test_a_pipe_learns_the_phase_and_the_time_left(autojump_clock: trio.testing.MockClock, monkeypatch) -> None:
+    monkeypatch.setattr(progress, "time", SimpleNamespace(monotonic=trio.current_time))
+    console, recorder = Terminal(file=io.StringIO(), width=40), new_recorder()
+    shown = Progress(console, True, Position("kill-primary", 2, 4, 35, trio.current_time()), is_quiet=True)
+    with shown.starting_servers():
+        recorder.add_event("node-1", FAULT, "killed")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(shown.show, recorder)
+        recorder.begin("the outage", 15)
+        await trio.sleep(15)
+        recorder.begin("waiting", 600, is_limit=True)
+        await trio.sleep(6)
+        nursery.cancel_scope.cancel()
+    assert text_of(console).splitlines() == [
+        "fault 2 of 4, kill-primary: starting the servers; about 1 min 50 s left",
+        "fault 2 of 4, kill-primary: the outage, 5 s more; about 1 min 40 s left",
+        "fault 2 of 4, kill-primary: waiting, up to 595 s more; about 1 min 30 s left",
+    ]
 
 
 async def test_the_present_state_has_the_rates_of_the_last_second(autojump_clock: trio.testing.MockClock) -> None:

@@ -77,12 +77,12 @@ def findings() -> Findings:
 
 def test_the_timeline_merges_all_sources(findings: Findings) -> None:
     assert [attrs.evolve(entry, time_s=round(entry.time_s, 2)) for entry in make_timeline(findings)] == [
-        Entry(1.91, "workers", "writes to slots 0\N{EN DASH}16383 stop"),
+        Entry(1.91, "drill's clients", "writes to slots 0\N{EN DASH}16383 stop"),
         Entry(2, "fault", "node-1: killed"),
         Entry(3, "sentinels", "node-1 does not answer", "+sdown", is_routine=True),
         Entry(3.05, "sentinels", "sentinel-1 leads, 3 of 3 votes", "+elected-leader", is_routine=True),
         Entry(3.2, "nodes", "node-2 is a primary"),
-        Entry(4.01, "workers", "writes to slots 0\N{EN DASH}16383 succeed again after 2.10 s"),
+        Entry(4.01, "drill's clients", "writes to slots 0\N{EN DASH}16383 succeed again after 2.10 s"),
         Entry(5, "repair", "node-1: restarted"),
         Entry(6, "drill", "drill: something else"),
     ]
@@ -176,7 +176,8 @@ def test_the_page_needs_no_other_file(findings: Findings, tmp_path: Path) -> Non
     text = report.page.read_text()
     page = _Page()
     page.feed(text)
-    assert page.open == page.references == []
+    assert page.open == []
+    assert page.references == ["href=#drill-1", "href=#drill-2"]
     assert page.sections == 3
     assert "url(" not in text
     assert "@import" not in text
@@ -188,7 +189,7 @@ def test_the_summary_names_each_value_for_narrow_screens(findings: Findings, tmp
     report = Report(tmp_path)
     report.add(findings)
     text = report.page.read_text()
-    assert '<td data-heading="scenario">kill-primary</td>' in text
+    assert '<td data-heading="scenario"><a href="#drill-1">kill-primary</a></td>' in text
     assert '<td data-heading="lost writes">1 of 80</td>' in text
 
 
@@ -266,9 +267,11 @@ def test_the_figures_of_the_workers_and_of_the_application_are_told_apart(findin
     assert "worker" not in text
     assert "the servers, in the drill's own test: acknowledged writes lost: 1 of 80" in text
     assert "probes: during 0 of 1 failed, up to 3.5 s; after 0 of 1 failed, up to 1.0 s; recovered after" in text
-    assert "The slowest took 1.40 s longer than the workers' longest outage" in str(make_tables(findings, 1))
+    assert "The slowest took 1.40 s longer than the longest outage of the drill's own clients" in str(
+        make_tables(findings, 1)
+    )
     chart = make_chart(findings)
-    assert [plot.name for plot in chart.plots] == ["worker ops/s", "worker errors/s", "worker latency"]
+    assert [plot.name for plot in chart.plots] == ["drill's ops/s", "drill's errors/s", "drill's latency"]
     assert [plot.name for plot in chart.probe_plots] == ["failed probes/s", "probe delay"]
     # The probes continue when the workers have ended.
     assert chart.ticks[-1] == (100, "12 s")
