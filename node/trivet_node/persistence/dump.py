@@ -44,7 +44,9 @@ def dump_value(value: object, limits: EncodingLimits, compress: bool, short_back
     """Return the payload of a value. `compress` is the setting `rdbcompression`."""
     sink = RdbSink(compress)
     sink.short_back_lengths = short_back_lengths
-    return sink.take_payload(format_version(write_value(sink, value, limits)))
+    payload = sink.take_payload(format_version(write_value(sink, value, limits)))
+    PROGRESS.step_bytes(len(payload))
+    return payload
 
 
 def write_value(sink: RdbSink, value: object, limits: EncodingLimits) -> i64:
@@ -89,7 +91,15 @@ def is_intact(payload: bytes, verify_checksum: bool = True) -> bool:
     if VERSION_REDIS_8_10 <= version < VERSION_VALKEY_9 and payload.endswith(_NO_CHECKSUM):
         return True
     # Bytes that end with their own checksum have the checksum 0.
-    return not verify_checksum or crc64(payload) == 0
+    return not verify_checksum or _checksum(payload) == 0
+
+
+def _checksum(payload: bytes) -> int:
+    crc = crc64(payload[:PIECE_BYTES])
+    for start in range(PIECE_BYTES, len(payload), PIECE_BYTES):
+        PROGRESS.report()
+        crc = crc64(payload[start : start + PIECE_BYTES], crc)
+    return crc
 
 
 def restore_value(payload: bytes, limits: EncodingLimits, json_limit_bytes: int = UNLIMITED) -> object:

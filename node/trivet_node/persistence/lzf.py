@@ -14,6 +14,7 @@ from librt.strings import BytesWriter, read_i32_be, read_i64_le, write_i64_le
 from librt.vecs import vec
 from mypy_extensions import i32, i64, u8
 
+from trivet_node.values.progress import PROGRESS
 from trivet_wire.build import IS_COMPILED
 
 _LITERALS_MAX: Final = 1 << 5
@@ -28,6 +29,8 @@ _WORD_BYTES: Final = 8
 _POSITION_MAX: Final = 1 << 30
 # The compressor keeps the memory of its buffer, so a longer string gets another one.
 _REUSED_MAX_BYTES: Final = 64 * 1024
+# A decompression reports its progress after this many bytes of output.
+_REPORTED_BYTES: Final = 1 << 18
 _ALL: Final = 1 << 60
 
 
@@ -152,7 +155,11 @@ def decompress_by_slices(data: bytes, size: int) -> bytes:
     out = bytearray()
     end = len(data)
     position = written = 0
+    report_at = _REPORTED_BYTES
     while position < end:
+        if written >= report_at:
+            report_at = written + _REPORTED_BYTES
+            PROGRESS.report()
         control = data[position]
         position += 1
         if control < _LITERALS_MAX:
@@ -188,7 +195,11 @@ def decompress_by_words(data: bytes, size: int) -> bytes:
     out = BytesWriter()
     end: i64 = len(data)
     position: i64 = 0
+    report_at: i64 = _REPORTED_BYTES
     while position < end:
+        if len(out) >= report_at:
+            report_at += _REPORTED_BYTES
+            PROGRESS.report()
         control: i64 = data[position]
         position += 1
         if control < _LITERALS_MAX:

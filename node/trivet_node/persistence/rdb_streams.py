@@ -9,6 +9,7 @@ Other IDs are encoded as two lengths. Fields in brackets exist since Redis 7.0; 
 (Redis 7.0: rdb.c, RDB_TYPE_STREAM_LISTPACKS_2 and RDB_TYPE_STREAM_LISTPACKS.)
 """
 
+import heapq
 from collections.abc import Iterator
 from itertools import repeat
 from typing import Final, cast, final
@@ -24,7 +25,7 @@ from trivet_node.persistence.value_format import Loader, Step, ValueFormat
 from trivet_node.values import listpack
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.id_map import CHUNK_KEYS
-from trivet_node.values.progress import PROGRESS, sort_with_pauses
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.stream_groups import Consumer, Group, Pending
 from trivet_node.values.stream_ids import (
     HALF_MAX,
@@ -51,6 +52,7 @@ STREAM_5: Final = 27
 _TIME_BYTES: Final = 8
 # About how many pending entries are written without a pause.
 _ENTRIES_PER_STEP: Final = 1000
+_SORTED_AT_ONCE: Final = 16384
 
 # The name of a group, that of a consumer or None, and a part for _write_group_part() or _write_consumer_part().
 _Place = tuple[bytes, bytes | None, int]
@@ -126,18 +128,30 @@ class _Walk:
 
 def _places(walk: _Walk) -> Iterator[_Place | None]:
     """Yield the parts of all groups and consumers in the order of the file. None asks for a pause."""
-    for name in sort_with_pauses(list(walk.stream.groups)):
+    for name in _sorted_with_pauses(list(walk.stream.groups)):
         if name is None:
             yield None
             continue
         for part in range(1 + len(walk.stream.groups[name].pending.chunks)):
             yield name, None, part
-        for consumer in sort_with_pauses(list(walk.stream.groups[name].consumers)):
+        for consumer in _sorted_with_pauses(list(walk.stream.groups[name].consumers)):
             if consumer is None:
                 yield None
                 continue
             for part in range(1 + len(walk.stream.groups[name].consumers[consumer].pending.chunks)):
                 yield name, consumer, part
+
+
+def _sorted_with_pauses(names: list[bytes]) -> Iterator[bytes | None]:
+    """Yield the names in order. If they are many, first yield None after each run that is sorted."""
+    if len(names) <= _ENTRIES_PER_STEP:
+        yield from sorted(names)
+        return
+    runs: list[list[bytes]] = []
+    for start in range(0, len(names), _SORTED_AT_ONCE):
+        runs.append(sorted(names[start : start + _SORTED_AT_ONCE]))
+        yield None
+    yield from heapq.merge(*runs)
 
 
 def _write_groups(sink: RdbSink, value: Stream) -> bool:

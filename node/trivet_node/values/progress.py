@@ -12,7 +12,6 @@ What Python does in one call can take too long as well: see sort_in_runs(), rele
 There is one object in a process. If several nodes share the process, each attaches itself before it runs.
 """
 
-import heapq
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import chain, islice
@@ -139,18 +138,6 @@ def sort_in_runs(items: list[T], key: Callable[[T], Any] | None = None, reverse:
     if reverse:
         result.reverse()
     return result
-
-
-def sort_with_pauses(names: list[bytes]) -> Iterator[bytes | None]:
-    """Yield the names in order. Before that, yield None after each run of many names, so that the caller can pause."""
-    if len(names) <= _UNREPORTED_ITEMS:
-        yield from sorted(names)
-        return
-    runs: list[list[bytes]] = []
-    for start in range(0, len(names), _RUN_LENGTH):
-        runs.append(sorted(names[start : start + _RUN_LENGTH]))
-        yield None
-    yield from heapq.merge(*runs)
 
 
 def _move_first(source: list[T], count: int, target: list[T]) -> None:

@@ -106,6 +106,51 @@ def test_a_killed_source_leaves_no_key_on_the_target(move, state):
     move.check_target_is_empty()
 
 
+@pytest.mark.parametrize("victim", ["source", "target", "replica"])
+def test_a_kill_in_the_middle_of_a_large_value_leaves_no_part_of_it(simulate, victim):
+    settings = {"cluster-replica-no-failover": "yes"}
+    move = Move(simulate(Deployment(shards=3, sentinels=0, mode="async", appendfsync="always", settings=settings)))
+    system, key = move.system, b"{%b}large" % KEYS[0]
+    members = [b"%d:%b" % (number, bytes(2000)) for number in range(1500)]
+    assert system.call(move.source, "ZADD", key, *[word for member in members for word in (0, member)]) == len(members)
+
+    def is_in_the_middle(node):
+        loaders = [each.loader for each in node.server.slot_imports if each.loader is not None]
+        return any(loader.unfinished_value() is not None for loader in loaders)
+
+    def stop_the_parts(machine, step):
+        if machine is move.target and is_in_the_middle(machine):
+            system.world.step_watchers.remove(stop_the_parts)
+            system.world.cut([move.source], [move.target])
+
+    system.world.step_watchers.append(stop_the_parts)
+    demand(system, move.source, *move.request)
+    system.world.run(TICK_MS)
+    assert is_in_the_middle(move.target)
+    assert is_in_the_middle(move.replica)
+    killed = getattr(move, victim)
+    killed.kill()
+    if victim == "target":
+        # Its append-only file ends with the first parts.
+        move.replica.kill()
+        move.replica.start()
+    killed.start()
+    system.heal()
+    system.wait_until_whole()
+    if victim != "replica":
+        system.expect(lambda: not move.target.server.slot_imports + move.replica.server.slot_imports, "the end")
+        move.check_target_is_empty()
+        assert system.call(move.source, "ZRANGE", key, 0, -1) == sorted(members)
+        demand(system, move.source, *move.request)
+    move.run_until("success", move.source)
+    move.check_owner(move.target)
+    move.target.kill()
+    move.target.start()
+    system.wait_until_whole()
+    for node in (move.target, move.replica):
+        assert pipeline(system, node, ("READONLY",), ("ZRANGE", key, 0, -1)) == [b"OK", sorted(members)]
+
+
 def test_a_source_that_has_lost_power_repeats_its_move_although_the_target_still_waits(simulate):
     settings = {"repl-timeout": 60, "cluster-replica-no-failover": "yes"}
     move = Move(simulate(Deployment(shards=3, sentinels=0, mode="async", appendfsync="always", settings=settings)))

@@ -168,7 +168,9 @@ def _restore_request(server: Server, client: Client, key: bytes, payload: bytes,
     request = [name, key, b"%d" % ttl_ms, payload]
     if options.replace:
         request.append(b"REPLACE")
-    return encode_command(request)
+    encoded = encode_command(request)
+    PROGRESS.step_bytes(len(encoded))
+    return encoded
 
 
 def _delete_moved(server: Server, client: Client, keys: list[bytes], lines: list[bytes], preamble: int) -> None:

@@ -18,14 +18,13 @@ from typing import Any, Final, final
 from mypy_extensions import i64
 
 from trivet_node.values.json.sizes import MOST_BYTES_PER_TEXT_BYTE, Allowance, joining_bytes, tree_bytes
-from trivet_node.values.json.trees import MAX_LOADED_DEPTH, children
+from trivet_node.values.json.trees import MAX_LOADED_DEPTH, children, count_fitting
 from trivet_node.values.progress import PROGRESS
 
 _PIECE_BYTES: Final = 256 * 1024
 _NO_STRUCTURE: Final = bytes([byte for byte in range(256) if byte not in b'"[]{}'])
-# A written piece has about this many values. Sixteen characters of a string count as one.
+# A written piece has about this many values.
 _PIECE_VALUES: Final = 8192
-_CHARACTERS_SHIFT: Final = 4
 
 
 def parse_in_pieces(
@@ -224,12 +223,7 @@ class PieceWriter:
             self._levels.pop()
             return b"}" if level.is_object else b"]"
         comma = b"," if start != 0 else b""
-        left: i64 = self._piece_values
-        for key in level.keys[start : start + self._piece_values]:
-            left = _left_after(container[key], left - _weight(key))
-            if left < 0:
-                break
-            level.done += 1
+        level.done += count_fitting(container, level.keys[start : start + self._piece_values], self._piece_values)
         if level.done == start:
             key = level.keys[start]
             level.done += 1
@@ -243,23 +237,3 @@ class PieceWriter:
             return self._encode(value)
         self._levels.append(_Level(value))
         return b"{" if isinstance(value, dict) else b"["
-
-
-def _weight(value: object) -> i64:
-    return len(value) >> _CHARACTERS_SHIFT if isinstance(value, str) else 0
-
-
-def _left_after(value: object, left: i64) -> i64:
-    """Subtract the values of a tree from `left`. Stop as soon as the result is negative."""
-    left -= 1 + _weight(value)
-    if isinstance(value, list):
-        for element in value:
-            if left < 0:
-                break
-            left = _left_after(element, left)
-    elif isinstance(value, dict):
-        for name, member in value.items():
-            if left < 0:
-                break
-            left = _left_after(member, left - _weight(name))
-    return left

@@ -1,7 +1,7 @@
 """Questions about trees. Python regards True as an integer and 1.0 as equal to 1, so `==` does not compare them."""
 
-from collections.abc import Collection
-from typing import Final
+from collections.abc import Collection, Iterable
+from typing import Any, Final
 
 from mypy_extensions import i64
 
@@ -11,6 +11,8 @@ from trivet_node.values.progress import PROGRESS, with_progress
 MAX_DEPTH: Final = 127
 # Other servers and older versions of RedisJSON allow more, and their snapshots must load.
 MAX_LOADED_DEPTH: Final = 256
+# For count_fitting(), sixteen characters of a string count as one value.
+_CHARACTERS_SHIFT: Final = 4
 
 
 def is_number(value: object) -> bool:
@@ -59,6 +61,38 @@ def count_values(tree: object) -> i64:
     for child in with_progress(children(tree)):
         count += count_values(child) if isinstance(child, (dict, list)) else 1
     return count
+
+
+def count_fitting(container: Any, keys: Iterable[object], most_values: i64) -> int:
+    """Return how many children of a container, in the order of `keys`, have at most this many values together."""
+    count = 0
+    left = most_values
+    for key in keys:
+        left = _left_after(container[key], left - _weight(key))
+        if left < 0:
+            break
+        count += 1
+    return count
+
+
+def _weight(value: object) -> i64:
+    return len(value) >> _CHARACTERS_SHIFT if isinstance(value, str) else 0
+
+
+def _left_after(value: object, left: i64) -> i64:
+    """Subtract the values of a tree from `left`. Stop as soon as the result is negative."""
+    left -= 1 + _weight(value)
+    if isinstance(value, list):
+        for element in value:
+            if left < 0:
+                break
+            left = _left_after(element, left)
+    elif isinstance(value, dict):
+        for name, member in value.items():
+            if left < 0:
+                break
+            left = _left_after(member, left - _weight(name))
+    return left
 
 
 def are_equal(left: object, right: object, mixes_numbers: bool) -> bool:

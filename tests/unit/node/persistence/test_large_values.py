@@ -11,7 +11,8 @@ import pytest
 from tests.support.node import TestNode
 from tests.support.value_samples import ALL_MAKERS, QUESTIONS, requests_for
 from trivet_deploy.internal.bench.growth.shapes import SHAPES
-from trivet_node.persistence.dump import dump_value, restore_value
+from trivet_node.persistence import lzf
+from trivet_node.persistence.dump import dump_value, is_intact, restore_value
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
 from trivet_node.persistence.slot_migration import PartLoader
@@ -67,6 +68,24 @@ def test_reading_reports_progress(shape: str) -> None:
     payload = dump_value(node.database.find(b"key"), node.server.encoding_limits, False)
     counts = calls_between_reports(lambda: restore_value(payload, node.server.encoding_limits))
     assert max(counts) < sum(counts) / 10
+
+
+def reports_of(action: Callable[[], object]) -> int:
+    return len(calls_between_reports(action)) - 1
+
+
+@pytest.mark.long
+def test_work_on_one_long_string_reports_progress() -> None:
+    # Each three bytes repeat 264 earlier ones.
+    compressed, size = b"\x00a" + b"\xe0\xff\x00" * 16_000, 1 + 264 * 16_000
+    assert reports_of(functools.partial(lzf.decompress, compressed, size)) >= 4
+    assert reports_of(functools.partial(is_intact, bytes(size))) >= 4
+
+
+@pytest.mark.long
+@pytest.mark.xfail(strict=True, reason="DUMP and MIGRATE compress a long string without a report")
+def test_compressing_one_long_string_reports_progress() -> None:
+    assert reports_of(functools.partial(lzf.Compressor().compress, bytes(2 << 20), 2 << 20)) >= 2
 
 
 @pytest.mark.long
