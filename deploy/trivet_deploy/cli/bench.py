@@ -8,7 +8,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from itertools import groupby
+from itertools import chain, groupby
 from pathlib import Path
 from typing import Any
 
@@ -34,6 +34,7 @@ from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.growth.peaks import FULL, QUICK, bench_peaks
 from trivet_deploy.internal.bench.growth.run import all_parts, measure_parts
 from trivet_deploy.internal.bench.growth.silence import MEMBERS, QUICK_MEMBERS, bench_silence
+from trivet_deploy.internal.bench.growth.whole_values import chosen_operations, measure_whole_growth
 from trivet_deploy.internal.bench.hit_rates import POLICIES, QUICK_REQUESTS, REQUESTS, measure_hit_rates
 from trivet_deploy.internal.bench.large.command import BUDGET_S, REAL_SIZES, SIMULATED_SIZES, LargeOptions, bench_large
 from trivet_deploy.internal.bench.libraries.run import bench_libraries
@@ -93,7 +94,7 @@ class _Program:
 @click.option("--memory", is_flag=True, help="Compare the memory of a key or member instead of the speed.")
 @click.option("--hit-rates", is_flag=True, help="Compare how many keys a cache with a memory limit still has.")
 @click.option("--growth", is_flag=True, help="List the commands that grow too fast with size, or cost far more.")
-@click.option("--silence", is_flag=True, help="Measure how long each command on a million members delays sentinels.")
+@click.option("--silence", is_flag=True, help="Measure how long all work on a million members delays sentinels.")
 @click.option("--peaks", is_flag=True, help="Measure the peak memory when a write repeats, is replicated and loaded.")
 @click.option("--delays", is_flag=True, help="Compare how long large requests and snapshots delay other clients.")
 @click.option(
@@ -304,12 +305,13 @@ def _bench_libraries(options: Options, programs: list[_Program], console: Consol
 
 
 def _bench_growth(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
-    parts = all_parts(options.only)
-    _require([part.name for part in parts], options.only)
+    parts, choice = all_parts(options.only), chosen_operations(options.only)
+    _require([*(part.name for part in parts), *choice], options.only)
+    commands = {program.name: program.command for program in programs}
     rows = []
     with _progress(console) as progress:
-        bar = progress.add_task("", total=sum(len(part.cases) for part in parts))
-        for row in measure_parts(parts, {program.name: program.command for program in programs}):
+        bar = progress.add_task("", total=sum(len(part.cases) for part in parts) + sum(map(len, choice.values())))
+        for row in chain(measure_parts(parts, commands), measure_whole_growth(choice, programs[0].command)):
             progress.update(bar, description=row.scene, advance=1)
             rows.append(row)
     console.print(growth_table(rows, _title(programs)))

@@ -15,11 +15,13 @@ from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.growth.case import Case
 from trivet_deploy.internal.bench.growth.run import Part, all_parts, confirmed, measure_parts
 from trivet_deploy.internal.bench.growth.scenes import VALUE_SCENES
-from trivet_deploy.internal.bench.growth.stage import Script
+from trivet_deploy.internal.bench.growth.stage import Player, Script
 from trivet_deploy.internal.bench.growth.verdict import Row
+from trivet_deploy.internal.bench.growth.whole_values import WholeOperation, chosen_operations, measure_whole_growth
 from trivet_deploy.internal.bench.servers import node_command
 from trivet_deploy.internal.bench.tables import growth_table
 from trivet_node.commands import documentation
+from trivet_wire.connection import encode_request
 
 pytestmark = pytest.mark.long
 
@@ -55,6 +57,18 @@ def test_the_node_runs_every_case_without_an_error():
     rows = list(measure_parts(parts, NODE, pipeline=1))
     assert [each.case for each in rows] == [case.name for part in parts for case in part.cases]
     assert all(min(each.node_us) > 0 for each in rows)
+
+
+@pytest.mark.release
+def test_an_operation_on_a_whole_value_is_listed_if_its_work_is_quadratic():
+    def visit_all_pairs(stage):
+        script = "local n = redis.call('LLEN', 'large') for i = 1, n * n * 30 do end"
+        with stage.primary.connect() as connection:
+            Player(stage.primary, 1, connection).fill([encode_request(["EVAL", script, 0])])
+
+    (save,) = chosen_operations("save in the background")["list, members"]
+    choice = {"list, members": [save, WholeOperation("all pairs", visit_all_pairs)]}
+    assert [each.is_listed for each in measure_whole_growth(choice, NODE["node"], 200)] == [False, True]
 
 
 def test_an_error_of_the_node_ends_the_run():

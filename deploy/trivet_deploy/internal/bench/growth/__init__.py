@@ -8,4 +8,5 @@ all of them in turn. Its cost is the CPU time of the server's process for one op
     stage      servers that hold a scene, and the cost of a case on them
     verdict    which costs are listed                  run       all scenes with their cases
     silence    how long sentinels wait for a case      peaks     the peak memory when a write repeats
+    shapes     values that are large in one dimension  whole_values   saves, loads and moves of such values
 """

@@ -34,6 +34,7 @@ _FACTORS: Final = (1, FACTOR)
 _MEASUREMENTS_MAX: Final = 3
 _SPARE_FILES: Final = 500
 
+_Case = TypeVar("_Case")
 _Result = TypeVar("_Result")
 
 
@@ -87,7 +88,7 @@ def measure_parts(
                 yield from _measure_scene(scene, list(same), players, pipeline)
 
 
-def confirmed(cases: Sequence[Case], measure: Callable[[Sequence[Case]], Sequence[Row]]) -> list[Row]:
+def confirmed(cases: Sequence[_Case], measure: Callable[[Sequence[_Case]], Sequence[Row]]) -> list[Row]:
     """Measure all cases, and then again those that would be listed. By then a disturbance has usually ended."""
     rows = dict(zip(cases, measure(cases), strict=True))
     for _ in range(_MEASUREMENTS_MAX - 1):

@@ -1,16 +1,19 @@
 """`trivet bench --silence`: for how long each command keeps a node from answering a sentinel, on very large data.
 
 The cases are those of the growth benchmark, and some in which a count or the arguments cover a whole value. Each runs
-once, while a connection with a sentinel's name sends one PING after another.
+once, while a connection with a sentinel's name sends one PING after another. During the operations on
+whole values (whole_values.py), an ordinary client does so too, on each node that promises to serve it meanwhile.
 """
 
 import socket
 import tempfile
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from itertools import islice
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from itertools import chain, islice
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,6 +25,7 @@ from trivet_deploy.internal.bench.growth import scenes
 from trivet_deploy.internal.bench.growth.case import Case, Operation, Words, encode
 from trivet_deploy.internal.bench.growth.run import Part, all_parts
 from trivet_deploy.internal.bench.growth.stage import Player, Script
+from trivet_deploy.internal.bench.growth.whole_values import Choice, chosen_operations, scene_name, staged
 from trivet_deploy.internal.bench.servers import Server, running
 from trivet_wire.reply_reader import ErrorReply
 from trivet_wire.units import MS_PER_S
@@ -30,6 +34,7 @@ MEMBERS: Final = 1_000_000
 QUICK_MEMBERS: Final = 100_000
 # A quarter of the time after which the sentinels of `trivet up --proxy` regard a node as down.
 LIMIT_MS: Final = 250
+CLIENT_LIMIT_MS: Final = 100
 _PING_PAUSE_S: Final = 0.005
 _COMMAND_TIMEOUT_S: Final = 600.0
 _REQUESTS_AT_ONCE: Final = 200
@@ -98,9 +103,15 @@ class Silence:
     scene: str
     elapsed_ms: float
     cpu_ms: float
+    is_of_client: bool = False
+
+    @property
+    def is_too_long(self) -> bool:
+        return self.elapsed_ms > (CLIENT_LIMIT_MS if self.is_of_client else LIMIT_MS)
 
     def __str__(self) -> str:
-        return f"{self.elapsed_ms:7.0f} ms {self.cpu_ms:7.0f} ms of CPU  {self.case} ({self.scene})"
+        who = ", for a client" if self.is_of_client else ""
+        return f"{self.elapsed_ms:7.0f} ms {self.cpu_ms:7.0f} ms of CPU  {self.case} ({self.scene}){who}"
 
 
 def large_parts(only: str = "") -> list[Part]:
@@ -129,19 +140,37 @@ def measure_silences(part: Part, command: list[str], members: int) -> Iterator[S
             raise BenchError(f"the node fails in the scene '{part.name}': {error}") from error
 
 
+def measure_whole_silences(choice: Choice, command: list[str], members: int) -> Iterator[list[Silence]]:
+    """Yield the results for each shape. `command` starts a node. Raises BenchError."""
+    if not choice:
+        return
+    with staged(command) as stage:
+        for shape, operations in choice.items():
+            stage.fill(shape, members)
+            found = []
+            for operation in operations:
+                servers = stage.prepare(operation)
+                serving = [servers[position] for position in operation.serving]
+                waits = _watch(partial(operation.run, stage), servers, serving)
+                found += [Silence(operation.name, scene_name(shape), *waits[who], who) for who in waits]
+            yield found
+
+
 def bench_silence(command: list[str], members: int, only: str, console: Console) -> dict[str, Any]:
-    """Print the longest silence in each scene, and all that exceed LIMIT_MS. Return all. Raises BenchError."""
-    if not (parts := large_parts(only)):
+    """Print the longest silence in each scene, and all that exceed their limit. Return all. Raises BenchError."""
+    parts, choice = large_parts(only), chosen_operations(only)
+    if not parts and not choice:
         raise BenchError(f"no case has {only!r} in its name")
     console.print(f"The longest silence toward a sentinel, with {members:,} members or keys:")
     results: list[Silence] = []
-    for part in parts:
-        found = sorted(measure_silences(part, command, members), key=lambda each: -each.elapsed_ms)
-        for each in [each for each in found if each.elapsed_ms > LIMIT_MS] or found[:1]:
+    of_commands = (list(measure_silences(part, command, members)) for part in parts)
+    for found in chain(of_commands, measure_whole_silences(choice, command, members)):
+        found.sort(key=lambda each: -each.elapsed_ms)
+        for each in [each for each in found if each.is_too_long] or found[:1]:
             console.print(str(each), markup=False, soft_wrap=True)
         results += found
-    too_long = sum(each.elapsed_ms > LIMIT_MS for each in results)
-    console.print(f"{too_long} of {len(results)} cases exceed {LIMIT_MS} ms.")
+    too_long = sum(each.is_too_long for each in results)
+    console.print(f"{too_long} of {len(results)} cases exceed {LIMIT_MS} ms, or {CLIENT_LIMIT_MS} ms for a client.")
     return {"members": members, "silences": [attrs.asdict(each) for each in results]}
 
 
@@ -168,7 +197,8 @@ def _measure_part(part: Part, player: Player, members: int) -> Iterator[Silence]
             player.fill(batch)
         for case in part.cases:
             if case.operation is not Operation.IDLE_SECOND:
-                yield Silence(case.name, part.name, *_watch(player, Script(case, [words], members, data)))
+                run = partial(Script(case, [words], members, data).cost_us, player)
+                yield Silence(case.name, part.name, *_watch(run, [player.server], [])[False])
 
 
 def _words(values: scenes.Values) -> Words:
@@ -178,28 +208,45 @@ def _words(values: scenes.Values) -> Words:
     return {**values.words(0), "all": members, "pairs": pairs, "ids": [f"{number}-1" for number in numbers]}
 
 
-def _watch(player: Player, script: Script) -> tuple[float, float]:
-    """Run a case with the steps around it, and return both times of its Silence."""
+def _watch(
+    run: Callable[[], object], servers: Sequence[Server], serving: Sequence[Server]
+) -> dict[bool, tuple[float, float]]:
+    """Call `run`, while a sentinel watches `servers` and a client `serving`. The keys are Silence.is_of_client."""
     has_ended = threading.Event()
-    with player.server.connect() as link, ThreadPoolExecutor(1) as pool:
-        waits = pool.submit(_ping_until, has_ended, player.server, link)
+    watched = [(server, False) for server in servers] + [(server, True) for server in serving]
+    with ExitStack() as stack, ThreadPoolExecutor(len(watched)) as pool:
+        links = [stack.enter_context(_watcher(server, who)) for server, who in watched]
+        waits = [pool.submit(_ping_until, has_ended, each[0], link) for each, link in zip(watched, links, strict=True)]
         try:
-            script.cost_us(player)
+            run()
         finally:
             has_ended.set()
-        return waits.result()
+        longest: dict[bool, tuple[float, float]] = {}
+        for (_, who), wait in zip(watched, waits, strict=True):
+            (elapsed_ms, cpu_ms), known = wait.result(), longest.get(who, (0.0, 0.0))
+            longest[who] = max(elapsed_ms, known[0]), max(cpu_ms, known[1])
+        return longest
+
+
+@contextmanager
+def _watcher(server: Server, is_client: bool) -> Iterator[socket.socket]:
+    with server.connect() as link:
+        link.settimeout(_COMMAND_TIMEOUT_S)
+        name = "client" if is_client else "sentinel-00000000-cmd"
+        Player(server, 1, link).fill([encode(f"CLIENT SETNAME {name}", {})])
+        yield link
 
 
 def _ping_until(has_ended: threading.Event, server: Server, link: socket.socket) -> tuple[float, float]:
     elapsed_s = cpu_s = 0.0
-    request = encode("CLIENT SETNAME sentinel-00000000-cmd", {})
+    request = encode("PING", {})
     with link.makefile("rb") as replies:
         while True:
             began_s, began_cpu_s = time.monotonic(), server.cpu_s()
             link.sendall(request)
-            if not (reply := replies.readline()).startswith(b"+"):
-                raise BenchError(f"{server.name} answers a sentinel with {reply!r}")
+            # A sentinel accepts LOADING as an answer.
+            if not (reply := replies.readline()).startswith((b"+", b"-LOADING")):
+                raise BenchError(f"{server.name} answers PING with {reply!r}")
             elapsed_s, cpu_s = max(elapsed_s, time.monotonic() - began_s), max(cpu_s, server.cpu_s() - began_cpu_s)
             if has_ended.wait(_PING_PAUSE_S):
                 return elapsed_s * MS_PER_S, cpu_s * MS_PER_S
-            request = encode("PING", {})
