@@ -108,8 +108,8 @@ def application_data(keys: int) -> Iterator[bytes]:
             }
             yield encode_request(["SET", key, json.dumps(session), "EX", 86_400])
         elif number % 40 < 39:
-            fields = {"name": name, "email": f"{name}{number}@example.com", "city": place, "visits": number % 1000}
-            yield encode_request(["HSET", f"user:{number}", *(word for pair in fields.items() for word in pair)])
+            fields = ("name", name, "email", f"{name}{number}@example.com", "city", place, "visits", number % 1000)
+            yield encode_request(["HSET", f"user:{number}", *fields])
         else:
             text = " ".join(rng.choices(words, k=_TEXT_BYTES // 3))
             yield encode_request(["SET", f"page:{number}", text[:_TEXT_BYTES]])
