@@ -1,11 +1,12 @@
 """A cluster on this machine that tests can break."""
 
 import contextlib
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from functools import partial
 
 import attrs
 
+from trivet_deploy.admin.cluster.handover import Handover
 from trivet_deploy.admin.cluster.placement import slot_ranges
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.slots import SlotMove
@@ -20,9 +21,9 @@ from trivet_deploy.testing.blocks import Block, block
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.group import DEFAULT_SERVER, ServerKind
 from trivet_deploy.testing.servers import Node, Server, failing_as, first_problem
-from trivet_wire.addresses import BUS_PORT_OFFSET
+from trivet_wire.addresses import BUS_PORT_OFFSET, Address
 from trivet_wire.cluster_shards import parse_shards
-from trivet_wire.connection import ErrorReply
+from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import SLOT_COUNT, key_slot
 
@@ -151,10 +152,13 @@ class LocalCluster(BreakableGroup):
         if replica is None:
             raise LocalServerError("the primary of this key has no running replica; restore() starts dead nodes again")
         server = self._server(replica)
-        try:
-            server.call("CLUSTER", "FAILOVER")
-        except (OSError, ErrorReply) as error:
-            raise LocalServerError(f"{replica.name} cannot replace its primary: {error}") from error
+
+        async def ask(_: Address, *request: str) -> Reply:
+            with failing_as(f"{replica.name} cannot replace its primary"):
+                return server.call(*request)
+
+        handover = Handover(server.address, ask, self.environment.monotonic_s)
+        self._wait_until(lambda: _result_of(handover.pursue()), [server])
         self._wait_until(
             lambda: "" if self.primary_of(key).port == replica.port else f"{replica.name} is still a replica", [server]
         )
@@ -269,6 +273,15 @@ def _refusal(server: Server, *request: str | bytes | int) -> str:
     except (OSError, ErrorReply) as error:
         return f"{server.name}: {error}"
     return ""
+
+
+def _result_of(work: Coroutine[None, None, str]) -> str:
+    """Run a coroutine whose calls block instead of waiting."""
+    try:
+        work.send(None)
+    except StopIteration as end:
+        return str(end.value)
+    raise AssertionError("the coroutine needs an event loop")
 
 
 def _read_view(server: Server) -> Sequence[NodeView]:

@@ -12,6 +12,7 @@ membership    joins nodes to the cluster, and removes them
 preparation   checks a new node, and gives it settings, users and functions
 functions     copies libraries of functions
 succession    lets a replica take the place of a node that leaves
+handover      the steps of a planned failover, also for the test kit and drills
 sentinels     waits until sentinels watch a node, or have dropped a shard
 replacement   takes nodes back that have lost their data
 placement     chooses shards and roles by hosts and zones; no I/O

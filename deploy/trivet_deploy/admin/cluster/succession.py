@@ -1,16 +1,12 @@
 """Lets a replica take the place of a node that leaves, so that the shard stays. No write is lost."""
 
-from typing import Final
-
+from trivet_deploy.admin.cluster.handover import Handover
 from trivet_deploy.admin.cluster.rebalancing import SETTLE_TIMEOUT_S
-from trivet_deploy.admin.cluster.view import Cluster, ClusterView, wait_until_none
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
-from trivet_deploy.model.cluster_nodes import NodeView, own_view
-from trivet_wire.connection import ErrorReply
+from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView, wait_until_none
+from trivet_deploy.model.cluster_nodes import NodeView
+from trivet_wire.addresses import Address
+from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.reply_parsing import as_dict
-
-# A node gives a manual failover up after five seconds.
-_RETRY_INTERVAL_S: Final = 6.0
 
 
 async def primary_of_shard(cluster: Cluster, view: ClusterView, node: NodeView) -> NodeView | None:
@@ -27,24 +23,13 @@ async def primary_of_shard(cluster: Cluster, view: ClusterView, node: NodeView) 
 
 async def hand_over(cluster: Cluster, primary: NodeView, successor: NodeView) -> None:
     """Let a replica take over, and wait until all nodes know that. Raises ClusterProblem."""
-    server = cluster.connection(successor.address)
-    retry_at_s = cluster.runtime.now_s()
 
-    async def missing() -> str:
-        nonlocal retry_at_s
-        nodes = await ask_cluster_nodes(server)
-        members = [node for node in nodes if node.is_usable]
-        known = [node for each in members for node in await ask_cluster_nodes(cluster.connection(each.address))]
-        if own_view(nodes).primary_id != primary.id:
-            is_followed = any(node.is_usable and node.primary_id == primary.id for node in known)
-            is_owner = any(node.id == primary.id and node.slots for node in known)
-            return f"some nodes still regard {primary.address} as a primary" if is_followed or is_owner else ""
-        # Primaries vote only for a node that they know as a replica.
-        is_known = all(node.primary_id == primary.id for node in known if node.id == successor.id)
-        if is_known and cluster.runtime.now_s() >= retry_at_s:
-            await server.call("CLUSTER", "FAILOVER")
-            retry_at_s = cluster.runtime.now_s() + _RETRY_INTERVAL_S
-        return f"{successor.address} has not taken over: see its log. The same command continues from here"
+    async def ask(address: Address, *request: str) -> Reply:
+        return await cluster.connection(address).call(*request)
 
-    await wait_until_none(missing, SETTLE_TIMEOUT_S, cluster.runtime)
+    handover = Handover(successor.address, ask, cluster.runtime.now_s, asks_all=True, primary=primary)
+    try:
+        await wait_until_none(handover.pursue, SETTLE_TIMEOUT_S, cluster.runtime)
+    except ClusterProblem as problem:
+        raise ClusterProblem(f"{problem}. The same command continues from here") from problem
     cluster.notify(f"{primary.address} has handed over its slots")
