@@ -10,6 +10,7 @@ import attrs
 import trio
 
 from trivet_client import BaseClient, ClusterUnavailable, ConnectionLost, ConnectionRejected, OptionArguments
+from trivet_deploy.admin.cluster.handover import Handover
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
 from trivet_deploy.drills.application.runner import ApplicationRunner
 from trivet_deploy.drills.application.watcher import Watcher
@@ -39,7 +40,7 @@ _CONNECT_TIMEOUT_S = 30.0
 _REPLY_TIMEOUT_S = 10.0
 _REPLY_IN_PAUSE_S = 3.0
 _POLL_INTERVAL_S = 0.05
-# A cluster gives up a planned failover after five seconds.
+# Nodes and sentinels can give up a planned failover, a node after five seconds.
 _ORDER_AGAIN_S = 6.0
 
 
@@ -270,7 +271,7 @@ class Faults:
     async def kill(self, *processes: Process) -> None:
         """End processes at once with SIGKILL."""
         self._stopped.update(processes)
-        await self._do(FAULT, "killed", processes, self.target.kill)
+        await self._do(FAULT, "killed", processes, lambda each: each.server.kill())
 
     async def kill_seed_node(self) -> None:
         """Kill the node of REDIS_URL. That concerns all work of the application, also on other shards."""
@@ -282,18 +283,18 @@ class Faults:
         for process in processes:
             self._roles.paused.add(process)
         self._stopped.update(processes)
-        await self._do(FAULT, "paused", processes, self.target.pause)
+        await self._do(FAULT, "paused", processes, lambda each: each.server.pause())
 
     async def resume(self, *processes: Process) -> None:
         """Let paused processes continue."""
         self._stopped.difference_update(processes)
-        await self._do(REPAIR, "resumed", processes, self.target.resume)
+        await self._do(REPAIR, "resumed", processes, lambda each: each.server.resume())
         self._roles.paused.difference_update(processes)
 
     async def restart(self, *processes: Process) -> None:
         """Start processes again, and wait until they answer. Those that run are ended cleanly first."""
         self._stopped.difference_update(processes)
-        await self._do(REPAIR, "restarted", processes, self.target.restart)
+        await self._do(REPAIR, "restarted", processes, lambda each: each.server.restart())
 
     async def restart_if_ended(self, process: Process) -> None:
         """Do what a supervisor does. A node ends by itself if it cannot save its state, as on a full disk."""
@@ -372,7 +373,10 @@ class Faults:
 
     async def _order_failover(self, old: Process) -> None:
         if self.target.is_cluster:
-            await self.ask(next(node for node in self.shard_nodes if node != old), "CLUSTER", "FAILOVER")
+            replica = next(node for node in self.shard_nodes if node != old)
+            handover = Handover(replica.address, lambda _, *request: self.ask(replica, *request), trio.current_time)
+            while await handover.pursue():  # noqa: ASYNC110 (only the node can tell)
+                await trio.sleep(_POLL_INTERVAL_S)
         elif not self.sentinels:
             await self.ask(old, "FAILOVER", "TIMEOUT", 5000)
         elif self.target.needs_handover():

@@ -46,7 +46,7 @@ from trivet_deploy.servers.launcher.plan import (
 from trivet_deploy.servers.supervisor.processes import ProcessId
 from trivet_deploy.testing.blocks import Block
 from trivet_deploy.testing.environment import Environment
-from trivet_deploy.testing.servers import Node, Server, failing_as, first_problem
+from trivet_deploy.testing.servers import Node, Server, first_problem
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.config_text import config_lines, setting_lines
 from trivet_wire.process.portable import IS_WINDOWS
@@ -206,37 +206,22 @@ class ServerGroup(ABC):
 
     def kill(self, node: Node | int | None = None) -> None:
         """End a node at once with SIGKILL, as in a crash."""
-        self._process(node).process.kill()
-        if self._links is not None:
-            self._links.follow({})
+        self._process(node).kill()
 
     def pause(self, node: Node | int | None = None) -> None:
         """Stop a node with SIGSTOP. Its connections stay open, but it does not answer."""
-        server = self._process(node)
-        server.require_running()
-        server.process.pause()
-        server.is_paused = True
+        self._process(node).pause()
 
     def resume(self, node: Node | int | None = None) -> None:
         """Let a paused node continue."""
-        server = self._process(node)
-        server.process.resume()
-        server.is_paused = False
-        with failing_as(f"cannot end a fault of {server.name}"):
-            while server.on_resume and server.state == "running":
-                server.on_resume.pop(0)()
+        self._process(node).resume()
 
     def restart(self, node: Node | int | None = None) -> None:
         """Start a node again with its data, and return when it answers. If it runs, end it with SIGTERM first.
 
         The call waits while the node saves. If the node makes no progress, it kills it and raises LocalServerError.
         """
-        server = self._process(node)
-        # A node that cannot save refuses to end.
-        self.environment.free_disk(server.process)
-        server.process.stop()
-        self._start_again([server])
-        self._wait_until(lambda: "" if server.is_ready() else f"{server.name} does not answer", [server])
+        self._process(node).restart()
 
     def fill_disk(self, node: Node | int | None = None) -> None:
         """Let all writes of a node to files fail, until free_disk(), restart() or restore()."""
@@ -451,7 +436,7 @@ class ServerGroup(ABC):
         self.environment.write(config, proxy_config(proxy, config.parent) + config_lines(*lines))
         spec = ServerSpec(proxy.name, proxy.port, is_sentinel=False, config_path=config, is_proxy=True)
         (process,) = self._start([spec])
-        self._front = Server(spec, self.backend, self.environment, process, self._password, host)
+        self._front = self._new_server(spec, process, self._password, host)
 
     def _add_servers(self, plan: ClusterPlan, servers: Sequence[ServerPlan]) -> None:
         """Write the configuration files of new servers, and start them."""
@@ -459,7 +444,14 @@ class ServerGroup(ABC):
         for spec, process in zip(specs, self._start(specs), strict=True):
             password = self._sentinel_password if spec.is_sentinel else self._password
             host = self._links.direct_host(spec.port) if self._links else LOOPBACK
-            self._servers[spec.port] = Server(spec, self.backend, self.environment, process, password, host)
+            self._servers[spec.port] = self._new_server(spec, process, password, host)
+
+    def _new_server(self, spec: ServerSpec, process: Instance, password: str, host: str) -> Server:
+        return Server(spec, self.backend, self.environment, process, self._links, self._bring_back, password, host)
+
+    def _bring_back(self, server: Server) -> None:
+        self._start_again([server])
+        self._wait_until(lambda: "" if server.is_ready() else f"{server.name} does not answer", [server])
 
     def _start(self, specs: Sequence[ServerSpec]) -> Sequence[Instance]:
         if any(spec.is_proxy for spec in specs):

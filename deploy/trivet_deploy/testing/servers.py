@@ -8,6 +8,7 @@ from typing import Literal, TypeVar
 import attrs
 
 from trivet_deploy.errors import LocalServerError as LocalServerError  # noqa: PLC0414 (callers import it from here, too)
+from trivet_deploy.faults.rules import LinkFaults
 from trivet_deploy.model.sample import NodeSample
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.backends.backend import Backend, ServerSpec
@@ -45,6 +46,9 @@ class Server:
     backend: Backend
     environment: Environment
     process: Instance
+    _links: LinkFaults | None
+    # Starts a server that has ended, and returns when it answers.
+    _bring_back: Callable[["Server"], None]
     password: str = attrs.field(default="", repr=False)
     # Where it listens: behind the relay, if there is one.
     direct_host: str = LOOPBACK
@@ -87,6 +91,29 @@ class Server:
 
     def describe(self, role: Role) -> Node:
         return Node(self.name, self.address.host, self.address.port, role, self.state)
+
+    def kill(self) -> None:
+        self.process.kill()
+        if self._links is not None:
+            self._links.follow({})
+
+    def pause(self) -> None:
+        self.require_running()
+        self.process.pause()
+        self.is_paused = True
+
+    def resume(self) -> None:
+        self.process.resume()
+        self.is_paused = False
+        with failing_as(f"cannot end a fault of {self.name}"):
+            while self.on_resume and self.state == "running":
+                self.on_resume.pop(0)()
+
+    def restart(self) -> None:
+        # A node that cannot save refuses to end.
+        self.environment.free_disk(self.process)
+        self.process.stop()
+        self._bring_back(self)
 
     def call(self, *arguments: Argument) -> Reply:
         """Return the reply to one command. Raises ErrorReply, or OSError if there is no reply in time."""

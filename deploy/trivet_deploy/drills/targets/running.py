@@ -29,6 +29,7 @@ from trivet_deploy.model.sample import NO_ANSWER, FleetSample, NodeSample
 from trivet_deploy.servers.control import Member
 from trivet_deploy.servers.launcher import temporary
 from trivet_deploy.signals import interrupt_delayed, run_until_signal
+from trivet_wire.addresses import Address
 from trivet_wire.failures import unwrap_group
 from trivet_wire.reply_reader import checked
 from trivet_wire.slots import SLOT_COUNT
@@ -38,6 +39,7 @@ from trivet_wire.units import MS_PER_S
 _PATIENCE_S: Final = 120.0
 _POLL_INTERVAL_S: Final = 0.5
 _SCAN_COUNT: Final = 1000
+_FindProblem = Callable[[], Awaitable[str | None]]
 
 
 class NotRestored(LocalServerError):
@@ -75,21 +77,23 @@ class RunningTarget(Target):
         sample = system.sample
         self._system = system
         self._say = say
-        self._broken: set[Process] = set()
-        self._killed_primaries: set[Process] = set()
         self._has_started = False
         primaries = sorted(sample.owners, key=_slots)
         self.is_cluster = primaries[0].view is not None
         self._shard_by_slot = {slot: shard for shard, primary in enumerate(primaries) for slot in _slots(primary)}
         self.key_prefix = key_prefix
         self.shards = [_largest_range(primary) for primary in primaries]
-        nodes = [
-            Process(system.name_of(node.address), node.address, shard, node.is_primary)
-            for shard, primary in enumerate(primaries)
-            for node in (primary, *sample.replicas_of(primary))
-        ]
-        sentinels = [Process(system.name_of(each.address), each.address, None) for each in sample.sentinels]
-        self.processes = [*nodes, *sentinels]
+        self._servers: list[GuardedServer] = []
+        self.processes: list[Process] = []
+        shards = [(shard, (primary, *sample.replicas_of(primary))) for shard, primary in enumerate(primaries)]
+        for shard, nodes in shards:
+            copies = [self._guarded(node.address) for node in nodes]
+            for node, server in zip(nodes, copies, strict=True):
+                server.partners = [each for each in copies if each is not server]
+                self.processes.append(Process(server.name, node.address, server, shard, node.is_primary))
+        for sentinel in sample.sentinels:
+            server = self._guarded(sentinel.address)
+            self.processes.append(Process(server.name, sentinel.address, server, None))
         self.failover_timeout_s = failover_timeout_s(sample)
         if sample.sentinels:
             self.primary_name = sample.groups_of(sample.sentinels[0])[0]["name"]
@@ -109,8 +113,8 @@ class RunningTarget(Target):
             if not self._has_started:
                 return
             self._has_started = False
-            if self._broken:
-                self._say(f"bringing back {', '.join(sorted(each.name for each in self._broken))}; please wait")
+            if broken := sorted(each.name for each in self._servers if each.is_broken):
+                self._say(f"bringing back {', '.join(broken)}; please wait")
             problems = _failures(self.restore, partial(trio.run, self._wait_for, self._remove_keys))
             # A delayed signal would hide the text of an exception.
             self._say("\n".join(problems) or "all servers are healthy, and the drill's keys are removed")
@@ -119,37 +123,10 @@ class RunningTarget(Target):
 
     def restore(self) -> None:
         # Killed primaries wait for a failover, which may need the other servers.
-        in_order = sorted(self._broken, key=lambda process: process in self._killed_primaries)
-        if problems := _failures(*(partial(self.resume, process) for process in in_order)):
+        in_order = sorted(self._servers, key=lambda server: server.needs_successor)
+        if problems := _failures(*(server.resume for server in in_order if server.is_broken)):
             raise LocalServerError("\n".join(problems))
         trio.run(self._wait_for, self._health_problem)
-
-    def kill(self, process: Process) -> None:
-        if trio.run(self._require_other_copy, process):
-            self._killed_primaries.add(process)
-        self._breaking(process).kill()
-
-    def pause(self, process: Process) -> None:
-        trio.run(self._require_other_copy, process)
-        self._breaking(process).pause()
-
-    def resume(self, process: Process) -> None:
-        """Bring back a server that is paused or has ended."""
-        if process in self._killed_primaries:
-            trio.run(self._wait_for, partial(self._succession_problem, process))
-        member = self._system.controls[process.address]
-        (member.resume if member.is_running() else member.restart)()
-        self._killed_primaries.discard(process)
-        self._broken.discard(process)
-
-    def restart(self, process: Process) -> None:
-        if process in self._broken:
-            self.resume(process)
-            return
-        # The node that has restarted before this one may still be loading.
-        trio.run(self._wait_for, self._health_problem)
-        self._breaking(process).restart()
-        self._broken.discard(process)
 
     def needs_handover(self) -> bool:
         return self._system.has_other_sentinels and self._system.handover_obstacle is None
@@ -192,43 +169,10 @@ class RunningTarget(Target):
         own = self._system.options
         return {"username": own.username, "password": own.password, "tls": own.tls, "address_remap": own.address_remap}
 
-    def _breaking(self, process: Process) -> Member:
-        control = self._system.controls[process.address]
-        self._broken.add(process)
-        if not control.is_running():
-            raise LocalServerError(f"{process.name} no longer runs")
-        return control
-
-    async def _sample(self, node: Process) -> NodeSample:
-        with suppress(*SERVER_ERRORS):
-            async with connected(node.address, self._system.options) as server:
-                return await ask_info(server, "replication")
-        return NodeSample(node.address, problem=NO_ANSWER)
-
-    async def _partners(self, node: Process) -> list[NodeSample]:
-        """Return the other nodes of a shard that the drill has not broken."""
-        others = [each for each in self.processes if each.shard == node.shard and each != node]
-        return [await self._sample(each) for each in others if each not in self._broken]
-
-    async def _require_other_copy(self, process: Process) -> bool:
-        """Raise LocalServerError unless another node has a server's data right now. Return whether it is a primary."""
-        if process.is_sentinel:
-            return False
-        own = await self._sample(process)
-        for other in await self._partners(process):
-            if (other.is_primary or other.is_linked) and other.info["master_replid"] == own.info.get("master_replid"):
-                return own.is_primary
-        raise LocalServerError(f"{process.name} may have the only copy of its data now, so the drill leaves it alone")
-
-    async def _succession_problem(self, old: Process) -> str | None:
-        # If the old primary answers, the kill has failed, or somebody else has started it.
-        if any(each.is_primary for each in await self._partners(old)) or (await self._sample(old)).info:
-            return None
-        return (
-            f"no replica has replaced {old.name}, which therefore stays down: it could overwrite them with older data. "
-            "Promote one with SENTINEL FAILOVER or CLUSTER FAILOVER FORCE, and then start it "
-            f"({self._system.controls[old.address].description})"
-        )
+    def _guarded(self, address: Address) -> "GuardedServer":
+        server = GuardedServer(address, self._system, self._wait_for, self._health_problem)
+        self._servers.append(server)
+        return server
 
     async def _health_problem(self) -> str | None:
         sample = await self._system.sample_again()
@@ -254,13 +198,93 @@ class RunningTarget(Target):
                 reason = f"{primary.address}: {describe(error)}"
         return reason and f"keys that begin with {self.key_prefix} may be left ({reason})"
 
-    async def _wait_for(self, find_problem: Callable[[], Awaitable[str | None]]) -> None:
+    async def _wait_for(self, find_problem: _FindProblem) -> None:
         """Return when there is no problem. Raises LocalServerError with one that lasts."""
         deadline_s = trio.current_time() + 2 * self.failover_timeout_s + _PATIENCE_S
         while problem := await find_problem():
             if trio.current_time() > deadline_s:
                 raise LocalServerError(problem)
             await trio.sleep(_POLL_INTERVAL_S)
+
+
+@attrs.define(eq=False)
+class GuardedServer:
+    """One of the user's servers, which refuses a fault that could cost data. `partners` is None for a sentinel."""
+
+    address: Address
+    _system: System
+    _wait_for: Callable[[_FindProblem], Awaitable[None]]
+    _health_problem: _FindProblem
+    # The other nodes of its shard.
+    partners: list["GuardedServer"] | None = None
+    is_broken: bool = False
+    # Whether it was killed as a primary.
+    needs_successor: bool = False
+
+    @property
+    def name(self) -> str:
+        return self._system.name_of(self.address)
+
+    def kill(self) -> None:
+        self.needs_successor |= trio.run(self._require_other_copy)
+        self._breaking().kill()
+
+    def pause(self) -> None:
+        trio.run(self._require_other_copy)
+        self._breaking().pause()
+
+    def resume(self) -> None:
+        """Bring it back, whether it is paused or has ended."""
+        if self.needs_successor:
+            trio.run(self._wait_for, self._succession_problem)
+        member = self._system.controls[self.address]
+        (member.resume if member.is_running() else member.restart)()
+        self.is_broken = self.needs_successor = False
+
+    def restart(self) -> None:
+        if self.is_broken:
+            self.resume()
+            return
+        # The node that has restarted before this one may still be loading.
+        trio.run(self._wait_for, self._health_problem)
+        self._breaking().restart()
+        self.is_broken = False
+
+    def _breaking(self) -> Member:
+        member = self._system.controls[self.address]
+        self.is_broken = True
+        if not member.is_running():
+            raise LocalServerError(f"{self.name} no longer runs")
+        return member
+
+    async def _sample(self) -> NodeSample:
+        with suppress(*SERVER_ERRORS):
+            async with connected(self.address, self._system.options) as server:
+                return await ask_info(server, "replication")
+        return NodeSample(self.address, problem=NO_ANSWER)
+
+    async def _intact_partners(self) -> list[NodeSample]:
+        return [await each._sample() for each in self.partners or () if not each.is_broken]
+
+    async def _require_other_copy(self) -> bool:
+        """Raise LocalServerError unless another node has its data right now. Return whether it is a primary."""
+        if self.partners is None:
+            return False
+        own = await self._sample()
+        for other in await self._intact_partners():
+            if (other.is_primary or other.is_linked) and other.info["master_replid"] == own.info.get("master_replid"):
+                return own.is_primary
+        raise LocalServerError(f"{self.name} may have the only copy of its data now, so the drill leaves it alone")
+
+    async def _succession_problem(self) -> str | None:
+        # If it answers, the kill has failed, or somebody else has started it.
+        if any(each.is_primary for each in await self._intact_partners()) or (await self._sample()).info:
+            return None
+        return (
+            f"no replica has replaced {self.name}, which therefore stays down: it could overwrite them with older "
+            "data. Promote one with SENTINEL FAILOVER or CLUSTER FAILOVER FORCE, and then start it "
+            f"({self._system.controls[self.address].description})"
+        )
 
 
 def failover_timeout_s(sample: FleetSample) -> float:

@@ -4,6 +4,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from contextlib import ExitStack
 from enum import Flag, auto
+from typing import Protocol
 
 import attrs
 
@@ -55,6 +56,22 @@ class Ability(Flag):
     VOLATILE = auto()
 
 
+class Breakable(Protocol):
+    """A server of the test kit, or one of the user's own. Methods raise LocalServerError."""
+
+    def kill(self) -> None:
+        """End it at once, as in a crash."""
+
+    def pause(self) -> None:
+        """Stop it without closing its connections."""
+
+    def resume(self) -> None:
+        """End pause()."""
+
+    def restart(self) -> None:
+        """Start it again. If it runs, end it cleanly first."""
+
+
 @attrs.frozen
 class Process:
     """A server of a target. `address` is where the drill reaches it, also if all its links are cut.
@@ -64,6 +81,7 @@ class Process:
 
     name: str
     address: Address
+    server: Breakable = attrs.field(eq=False, repr=False)
     shard: int | None
     starts_as_primary: bool = False
 
@@ -115,22 +133,6 @@ class Target(ABC):
     @abstractmethod
     def restore(self) -> None:
         """End all faults, and wait until the servers are healthy."""
-
-    @abstractmethod
-    def kill(self, process: Process) -> None:
-        """End a server at once, as in a crash."""
-
-    @abstractmethod
-    def pause(self, process: Process) -> None:
-        """Stop a server without closing its connections."""
-
-    @abstractmethod
-    def resume(self, process: Process) -> None:
-        """End pause()."""
-
-    @abstractmethod
-    def restart(self, process: Process) -> None:
-        """Start a server again. If it runs, end it cleanly first."""
 
     @abstractmethod
     def needs_handover(self) -> bool:
@@ -188,6 +190,7 @@ class GroupTarget(Target):
             Process(
                 server.name,
                 server.direct_address,
+                server,
                 None if server.is_sentinel else number % primaries,
                 number < primaries,
             )
@@ -200,18 +203,6 @@ class GroupTarget(Target):
 
     def restore(self) -> None:
         self.group.restore()
-
-    def kill(self, process: Process) -> None:
-        self.group.kill(port_of(process))
-
-    def pause(self, process: Process) -> None:
-        self.group.pause(port_of(process))
-
-    def resume(self, process: Process) -> None:
-        self.group.resume(port_of(process))
-
-    def restart(self, process: Process) -> None:
-        self.group.restart(port_of(process))
 
     def needs_handover(self) -> bool:
         return not self.group.backend.is_trivet

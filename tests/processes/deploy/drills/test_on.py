@@ -241,9 +241,9 @@ def test_an_unexpected_error_of_a_repair_is_told_and_the_keys_are_removed(proxy,
 def test_the_last_copy_is_left_alone(proxy):
     with started_target(trio.run(survey, Address(HOST, proxy), Options(password=PASSWORD))) as target:
         primary, replica, *_ = target.processes
-        target.pause(replica)
+        replica.server.pause()
         with pytest.raises(LocalServerError, match="only copy"):
-            target.kill(primary)
+            primary.server.kill()
 
 
 def test_a_server_elsewhere_with_the_same_port_and_process_id_is_not_ours(directory):
@@ -334,7 +334,7 @@ def redis_without_files():
 @pytest.mark.release
 def test_an_empty_redis_returns_only_after_its_replica_has_taken_over(redis_without_files):
     with started_target(redis_without_files) as target:
-        target.kill(target.processes[0])
+        target.processes[0].server.kill()
     assert [call(node.address.port, "GET", "key") for node in target.processes[:2]] == [b"mine"] * 2
 
 
@@ -346,7 +346,7 @@ def test_without_a_successor_the_primary_stays_down_and_the_user_is_told(redis_w
         primary, replica, *sentinels = target.processes
         for sentinel in sentinels:
             redis_without_files.controls[sentinel.address].kill()
-        target.kill(primary)
+        primary.server.kill()
         with pytest.raises(NotRestored):
             target.close()
     assert "stays down" in lines[-1]
