@@ -16,10 +16,15 @@ from trivet_node.commands.keys.scan import parse_cursor
 from trivet_node.keyspace.entries import entry_bytes, value_of, write_key
 from trivet_node.keyspace.scan import CodeRange
 from trivet_node.persistence.dump import write_value
+from trivet_node.persistence.rdb_hashes import HASH
+from trivet_node.persistence.rdb_sets import SET
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.server.connections.acl import may_read_any_key
 from trivet_node.server.state import Server
+from trivet_node.values.encoding_limits import EncodingLimits
+from trivet_node.values.hashes import Hash
 from trivet_node.values.progress import PROGRESS
+from trivet_node.values.sets import Set
 
 # A larger key gets no digest, because other clients would wait for it.
 _ENTRY_MAX_BYTES: Final = 256 * 1024
@@ -55,7 +60,7 @@ def scan_digests(server: Server, client: Client, arguments: list[bytes]) -> None
         if size_bytes > _ENTRY_MAX_BYTES:
             digests.append(None)
         else:
-            write_value(sink, value_of(keys.entry), server.encoding_limits)
+            _write(sink, value_of(keys.entry), server.encoding_limits)
             digests.append(xxh3_64_intdigest(sink.take()) & _DIGEST_BITS ^ int(keys.expires_at_ms) & _DIGEST_BITS)
     reply = client.reply
     reply.array(3)
@@ -69,6 +74,22 @@ def scan_digests(server: Server, client: Client, arguments: list[bytes]) -> None
             reply.null()
         else:
             reply.integer(digest)
+
+
+def _write(sink: RdbSink, value: object, limits: EncodingLimits) -> None:
+    """The order of a table's members changes with a restart, so they are sorted."""
+    if isinstance(value, Set) and value.buckets is not None:
+        sink.byte(SET)
+        for member in sorted(value.members()):
+            sink.string(member)
+    elif isinstance(value, Hash) and value.buckets is not None:
+        sink.byte(HASH)
+        texts = value.pairs()
+        for field, text in sorted(zip(texts[::2], texts[1::2], strict=True)):
+            sink.string(field)
+            sink.string(text)
+    else:
+        write_value(sink, value, limits)
 
 
 COMMANDS: Final[tuple[Command, ...]] = (Command("scandigests", 4, scan_digests, READONLY | FINDS_KEYS, "keyspace"),)

@@ -63,6 +63,16 @@ def test_any_change_gives_another_digest():
     assert len(set(seen)) == len(seen)
 
 
+@pytest.mark.parametrize(("command", "change"), [("SADD", "SREM k m7"), ("HSET", "HSET k m7 m8")])
+def test_the_order_of_a_table_does_not_count_but_each_member_does(command, change):
+    nodes, pairs = [TestNode(), TestNode()], [(f"m{number}", f"v{number}") for number in range(600)]
+    for node, ordered in zip(nodes, (pairs, pairs[::-1]), strict=True):
+        node.call(command, "k", *(word for pair in ordered for word in pair))
+    assert digests(nodes[0]) == digests(nodes[1])
+    nodes[1].run(change)
+    assert digests(nodes[0]) != digests(nodes[1])
+
+
 def test_it_leaves_out_expired_keys_and_changes_nothing():
     node = TestNode()
     node.run("MSET old 1 kept 1")
