@@ -106,6 +106,6 @@ def test_a_circuit_breaker_needs_a_longer_watch(drill):
 
 @pytest.mark.release
 def test_the_error_that_has_ended_a_thread_is_the_cause(drill):
-    (verdict, broken), (twin, _) = drill("fragile", ["broken", "sound"], "endpoint-read-only", "--probe /")
+    (verdict, broken), (twin, _) = drill("fragile", ["broken", "sound"], "endpoint-read-only", "--must-work /")
     assert (verdict, broken["cause"], twin) == (FAILED, "gave-up", "passed")
     assert broken["explanation"].startswith("it stops after this error: ReadOnlyError: You can't write")
