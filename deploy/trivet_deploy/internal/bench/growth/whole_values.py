@@ -38,6 +38,7 @@ _SLOT: Final = int(key_slot(_KEY.encode()))
 _TIMEOUT_S: Final = 600
 _POLL_S: Final = 0.02
 _REQUESTS_AT_ONCE: Final = 200
+_FIELDS_AT_ONCE: Final = 10_000
 _OPTIONS: Final = ("--enable-debug-command", "local", "--repl-diskless-sync-delay", "0")
 # These are the exit statuses of a check without critical problems.
 _CHECK_STATUSES: Final = (0, 1)
@@ -155,6 +156,20 @@ class Stage:
         _call(self.primary, "PEXPIRE", _KEY, 1)
         self._wait_until_freed(self.primary)
 
+    def prepare_field_expiry(self) -> None:
+        """Let all fields but one be due. Otherwise the node could delete the key as a whole."""
+        self.detach_replica()
+        _call(self.primary, "DEBUG", "SET-ACTIVE-EXPIRE", 0)
+        fields = _call(self.primary, "HKEYS", _KEY)[1:]
+        for start in range(0, len(fields), _FIELDS_AT_ONCE):
+            some = fields[start : start + _FIELDS_AT_ONCE]
+            _call(self.primary, "HPEXPIRE", _KEY, 1, "FIELDS", len(some), *some)
+
+    def expire_fields(self) -> None:
+        _call(self.primary, "DEBUG", "SET-ACTIVE-EXPIRE", 1)
+        _wait_until(lambda: _call(self.primary, "HLEN", _KEY) == 1, "the expiry")
+        self.delete()
+
     def delete(self) -> None:
         _call(self.primary, "DEL", _KEY)
         self._wait_until_freed(self.primary)
@@ -201,6 +216,8 @@ class WholeOperation:
     serving: tuple[int, ...] = ()
     before: Callable[[Stage], None] = lambda stage: None
     is_in_cluster: bool = False
+    # The beginning of the names of the shapes on which it runs.
+    on: str = ""
 
 
 OPERATIONS: Final = (
@@ -213,6 +230,7 @@ OPERATIONS: Final = (
     WholeOperation("backup", Stage.back_up, (0,)),
     WholeOperation("restore", Stage.restore, before=Stage.prepare_restore),
     WholeOperation("expiry", Stage.expire, (0,), Stage.detach_replica),
+    WholeOperation("expiry of fields", Stage.expire_fields, (0,), Stage.prepare_field_expiry, on="hash, fields"),
     WholeOperation("deletion", Stage.delete, (0,), Stage.detach_replica),
     WholeOperation("atomic slot move", Stage.move_atomically, (0, 1), is_in_cluster=True),
     WholeOperation("slot move key by key", Stage.move_key_by_key, is_in_cluster=True),
@@ -224,7 +242,10 @@ Choice = dict[str, list[WholeOperation]]
 
 def chosen_operations(only: str = "") -> Choice:
     """Return the operations that have `only` in their name, or in that of their scene."""
-    found = {shape: [each for each in OPERATIONS if only in each.name or only in scene_name(shape)] for shape in SHAPES}
+    found = {
+        shape: [each for each in OPERATIONS if shape.startswith(each.on) and only in f"{each.name} {scene_name(shape)}"]
+        for shape in SHAPES
+    }
     return {shape: operations for shape, operations in found.items() if operations}
 
 
