@@ -14,6 +14,7 @@ from trivet_wire.slots import key_slot
 SLOT = key_slot(b"b")
 # Each of these values needs several requests.
 SIZES = {"stream, groups": 20_000, "stream, consumers": 10_000, "document, records": 80_000, "string, bytes": 10_000}
+SIZES |= {"document, size of strings": 24_000}
 KEYS = {shape: f"{{b}}{number}" for number, shape in enumerate(SHAPES)}
 
 

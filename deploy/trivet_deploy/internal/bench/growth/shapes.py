@@ -73,5 +73,6 @@ SHAPES: Final[dict[str, Shape]] = {
     "stream, groups": _groups,
     "document, members": _document(lambda size: {f"member:{number}": number for number in range(size)}),
     "document, records": _document(lambda size: [{"id": number, "tags": ["a", 0.5]} for number in range(size // 4)]),
-    "document, size of strings": _document(lambda size: [_LONG_MEMBER] * (1 + size // _UNITS_PER_LONG_MEMBER)),
+    # A command may have 64 MB of JSON.
+    "document, size of strings": _document(lambda size: [_LONG_MEMBER] * (1 + size // _UNITS_PER_LONG_MEMBER // 4)),
 }
