@@ -390,6 +390,17 @@ def test_a_further_attempt_does_not_send_the_same_keys_again(
     assert dataset([node.port]) == saved[1]
 
 
+def test_a_file_that_changes_after_its_verification(node: ServerProcess, inject: Inject) -> None:
+    def save(value: str) -> None:
+        node.call("SET", "key", value)
+        node.call("SAVE")
+
+    save("old")
+    inject("Restoring", "begin", lambda: save("new"))
+    output = trivet("restore", node.directory / "dump.rdb", at(node), "--replace", status=1)
+    assert "has changed since it was verified" in output
+
+
 def test_existing_data_is_kept_unless_told(saved: Saved, node: ServerProcess) -> None:
     assert "not empty" in trivet("backup", at(node), saved[0], status=1)
     node.call("MSET", "kept", 1, "stream", 2)

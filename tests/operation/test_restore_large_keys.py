@@ -3,15 +3,20 @@
 import signal
 import subprocess
 import sys
+from unittest.mock import Mock
 
 import pytest
 import redis
 
+from tests.releases.servers import server_of
+from tests.releases.versions import RELEASES, install
 from tests.support.commands import run_trivet
 from tests.support.processes import HOST, call, start_redis_server, start_server, start_trivet_node, wait_until
 from tests.support.tools import newer_server
 from trivet_deploy import LocalCluster
 from trivet_deploy.admin.backup import large_keys
+from trivet_deploy.admin.backup.contents import RdbFile
+from trivet_deploy.admin.backup.pieces import pieces_of
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.slots import key_slot
 
@@ -128,9 +133,15 @@ def start_valkey(directory, *options):
     return start_server([str(newer_server("valkey"))], directory, *options)
 
 
-@pytest.mark.parametrize(
-    "start", [start_trivet_node, start_redis_server, pytest.param(start_valkey, marks=pytest.mark.release)]
-)
+def start_last_release(directory, *options):
+    server = server_of(install(RELEASES[-1]), "node", directory)
+    server.command += options
+    server.start()
+    return server
+
+
+@pytest.mark.release(but_first=2)
+@pytest.mark.parametrize("start", [start_trivet_node, start_redis_server, start_valkey, start_last_release])
 def test_each_type_arrives_exactly_in_small_requests(saved, tmp_path, start):
     with start(tmp_path, *DEBUG, "--client-query-buffer-limit", "1mb") as target:
         assert "one request" not in restore(saved[0], target.port, "--timeout", 0)
@@ -157,6 +168,21 @@ def test_documents_and_expiring_fields(node):
     assert before[1][1] == 4 * 10**12 + 10**11 + 1
     assert "one request" not in restore(save(node), node.port, "--flush", "--timeout", 0)
     assert [node.call(*read) for read in reads] == before
+
+
+def test_fields_may_expire_while_their_hash_is_built(node, at_piece):
+    node.call("EVAL", "for i = 1, 6000 do redis.call('HSET', 'hash', i, string.rep('x', 200)) end", 0)
+    node.call("HPEXPIREAT", "hash", LATER_MS, "FIELDS", 3, 1, 2, 3)
+    at_piece(lambda: node.call("HPEXPIREAT", draft_of(node.port), 1, "FIELDS", 2, 1, 2), b"RENAME")
+    restore(save(node), node.port, "--flush", "--timeout", 0)
+    assert (node.call("HLEN", "hash"), node.call("HPEXPIRETIME", "hash", "FIELDS", 1, 3)) == (5998, [LATER_MS])
+
+
+def test_no_piece_grows_with_its_value(saved):
+    for batch in RdbFile(saved[0], Mock()).batches():
+        for _, key, value, _ in batch:
+            words = [[word for command in piece for word in command] for piece in pieces_of(key, value)]
+            assert max(map(len, words)) < 4200 and max(len(b"".join(each)) for each in words) < 400_000, key
 
 
 def test_clients_see_the_old_value_until_the_new_one_is_whole(saved, node, at_piece):

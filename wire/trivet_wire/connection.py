@@ -4,6 +4,7 @@ hiredis parses the replies. An error from the server is returned as an `ErrorRep
 sentinels need it as a value. A broken connection raises trio.BrokenResourceError or ConnectionClosed.
 """
 
+import itertools
 import socket
 import ssl
 import warnings
@@ -69,6 +70,15 @@ class Connection:
             reply = self._reader.gets()
             if reply is not INCOMPLETE:
                 return reply
+            self._reader.feed(await self.receive_bytes())
+
+    async def receive_many(self, count: int) -> list[Reply]:
+        """Wait for this many replies. Each costs far less than with receive()."""
+        replies: list[Reply] = []
+        while True:
+            replies += itertools.islice(iter(self._reader.gets, INCOMPLETE), count - len(replies))
+            if len(replies) == count:
+                return replies
             self._reader.feed(await self.receive_bytes())
 
     async def receive_bytes(self) -> bytes:

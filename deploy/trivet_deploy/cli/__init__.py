@@ -15,6 +15,7 @@ from contextlib import contextmanager
 
 from trivet_deploy.errors import NeedsUnix, require_unix
 
+_OBJECTS_PER_COLLECTION = 50_000
 # The commands that Windows lacks, by what to use instead.
 _NOT_ON_WINDOWS = {
     "`trivet run`, Docker Compose or WSL": ("up", "down", "list", "node", "sentinel", "proxy"),
@@ -84,8 +85,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     if arguments[:1] in (["backup"], ["restore"]):
         with _without_collections():
             importlib.import_module("trivet_deploy.cli.backup")
-            # Otherwise the collections that millions of keys cause would visit all modules again and again.
+            # Otherwise each batch of keys would cause collections, which also visit all modules again and again.
             gc.freeze()
+            gc.set_threshold(_OBJECTS_PER_COLLECTION)
     from trivet_deploy.cli.group import trivet  # noqa: PLC0415
 
     trivet(arguments, prog_name="trivet")

@@ -10,6 +10,7 @@ from typing import Final, Literal
 
 import attrs
 import trio
+import xxhash
 
 from trivet_deploy.admin.backup.pieces import LARGE_BYTES, is_large
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter
@@ -61,24 +62,31 @@ EVERYTHING: Final = Choice()
 
 
 class RdbFile:
-    """One pass over a file. The public attributes are set at the end of batches()."""
+    """One pass over a file. The public attributes are set at the end of batches().
 
-    def __init__(self, path: Path, reporter: Reporter) -> None:
+    `fingerprint` tells whether a later pass has read the same bytes. `sha256` takes longer, and so needs `hashes`.
+    """
+
+    def __init__(self, path: Path, reporter: Reporter, *, hashes: bool = True) -> None:
+        self.fingerprint = b""
         self.sha256 = ""
         self.libraries: list[bytes] = []
         self.search_entries: list[Entry] = []
         self.warnings: list[str] = []
         self._path = path
+        self._hashes = hashes
         self._reporter = reporter
 
     def batches(self) -> Iterator[list[Record]]:
         """Yield all keys, also expired ones. Raises BackupError and OSError."""
-        digest = hashlib.sha256()
+        digest, fingerprint = hashlib.sha256(), xxhash.xxh3_128()
         with self._path.open("rb") as file:
 
             def read(count: int) -> bytes:
                 data = file.read(count)
-                digest.update(data)
+                fingerprint.update(data)
+                if self._hashes:
+                    digest.update(data)
                 self._reporter.advance(len(data))
                 return data
 
@@ -94,7 +102,8 @@ class RdbFile:
                 yield batch
             if reader.source.take_buffered() or file.read(1):
                 raise BackupError(f"{self._path} has further data after the end of its snapshot")
-        self.sha256 = digest.hexdigest()
+        self.fingerprint = fingerprint.digest()
+        self.sha256 = digest.hexdigest() if self._hashes else ""
         self.warnings = reader.warnings
         self.libraries = [code for _, code in reader.libraries]
         entries = decode_entries(reader.aux_fields.get(SEARCH_MARK, b""))
@@ -115,6 +124,7 @@ class Contents:
     size_bytes: int
     choice: Choice = EVERYTHING
     sha256: str = ""
+    fingerprint: bytes = b""
     unmatched_keys: Counter[int] = attrs.Factory(Counter)
     keys: Counter[int] = attrs.Factory(Counter)
     foreign_keys: int = 0
@@ -149,7 +159,7 @@ def batches_by_owner(
     """
     by_slot = {slot: number for number, slots in enumerate(owners) for slot in slots_in(slots)}
     for contents in files:
-        file, flags = RdbFile(contents.path, reporter), slot_flags(contents.slots)
+        file, flags = RdbFile(contents.path, reporter, hashes=False), slot_flags(contents.slots)
         for batch in file.batches():
             chosen = contents.choice.among(_in_slots(batch, flags) if contents.foreign_keys else batch)
             living = _living(chosen, now_ms, ExpiringHash in contents.classes)
@@ -161,7 +171,7 @@ def batches_by_owner(
                 if (owner := by_slot.get(key_slot(record[1]))) is not None:
                     parts[owner].append(record)
             yield parts
-        if file.sha256 != contents.sha256:
+        if file.fingerprint != contents.fingerprint:
             raise BackupError(f"{contents.path} has changed since it was verified")
 
 
@@ -176,7 +186,7 @@ async def verify(files: list[tuple[Path, int]], reporter: Reporter, choice: Choi
             _count(contents, batch, flags)
             await trio.lowlevel.checkpoint()
         contents.sha256, contents.libraries = file.sha256, file.libraries
-        contents.search_entries = file.search_entries
+        contents.fingerprint, contents.search_entries = file.fingerprint, file.search_entries
         for warning in file.warnings:
             reporter.notify(f"{contents.path}: {warning}")
     return found
@@ -213,13 +223,14 @@ def _count(contents: Contents, batch: list[Record], flags: bytes | None) -> None
         own = contents.choice.among(own)
         contents.unmatched_keys.subtract(record[0] for record in own)
     if own:
-        databases, keys, values, _ = zip(*own, strict=True)
+        values = list(map(itemgetter(2), own))
         sizes = list(map(memory_bytes, values))
-        contents.keys.update(databases)
-        contents.largest_value_bytes = max(contents.largest_value_bytes, *sizes)
-        contents.data_bytes += sum(sizes) + sum(map(len, keys))
+        largest_bytes = max(sizes)
+        contents.keys.update(map(itemgetter(0), own))
+        contents.largest_value_bytes = max(contents.largest_value_bytes, largest_bytes)
+        contents.data_bytes += sum(sizes) + len(b"".join(map(itemgetter(1), own)))
         contents.classes.update(map(type, values))
-        if max(sizes) > LARGE_BYTES:
+        if largest_bytes > LARGE_BYTES:
             contents.large_keys.update((type(value), key) for _, key, value, _ in own if is_large(value))
 
 

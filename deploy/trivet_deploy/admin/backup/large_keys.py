@@ -186,7 +186,7 @@ class _Link:
 
     async def _replies(self) -> list[Reply]:
         with trio.fail_after(TRANSFER_TIMEOUT_S):
-            replies = [await self._connection.receive() for _ in range(self._unanswered)]
+            replies = await self._connection.receive_many(self._unanswered)
         _raise_first_error(replies)
         return replies
 

@@ -205,7 +205,7 @@ async def _replies(connection: Connection, records: list[Record]) -> list[Reply]
     replies = []
     for _, group in itertools.groupby(records, itemgetter(0)):
         checked(await connection.receive())
-        replies += [await connection.receive() for _ in group]
+        replies += await connection.receive_many(len(list(group)))
     return replies
 
 
