@@ -29,7 +29,7 @@ _WORD_BYTES: Final = 8
 _POSITION_MAX: Final = 1 << 30
 # The compressor keeps the memory of its buffer, so a longer string gets another one.
 _REUSED_MAX_BYTES: Final = 64 * 1024
-# A decompression reports its progress after this many bytes of output.
+# Both directions report their progress after this many uncompressed bytes.
 _REPORTED_BYTES: Final = 1 << 18
 _ALL: Final = 1 << 60
 
@@ -64,26 +64,33 @@ class Compressor:
             self._base = 1
         out = self._out if size <= _REUSED_MAX_BYTES else BytesWriter()
         out.truncate(0)
-        fits = self._compress(data, start, stop, limit, out)
         self._base += size
-        return out.getvalue() if fits else b""
+        return out.getvalue() if self._compress(data, start, stop, limit, out) else b""
 
     def _compress(self, data: bytes, start: i64, stop: i64, limit: i64, out: BytesWriter) -> bool:
         """Return whether the output fits. LibLZF gives up a few bytes below the limit, and so must this function."""
         positions = self._positions
-        base = self._base - start
+        base = self._base - stop
         # As in LibLZF, no copy begins at the first byte, or repeats it.
         at: i64 = start + 1 if stop - start > 2 else start
         # Literal bytes are written before the next copy. So nothing is written for data without any copy.
         literals = start
-        while at < stop - 2:
+        report_at = min(at + _REPORTED_BYTES, stop - 2)
+        while True:
+            # One comparison for each byte serves both for the end and for the progress.
+            if at >= report_at:
+                if at >= stop - 2:
+                    break
+                PROGRESS.report()
+                report_at = min(at + _REPORTED_BYTES, stop - 2)
             three = _three(data, at)
             hashed = _hash(three)
             earlier: i64 = i64(positions[hashed]) - base
             positions[hashed] = i32(base + at)
             distance = at - earlier - 1
-            # The processor could not predict the first of two comparisons.
-            if (earlier - start - 1) | (_DISTANCE_MAX - 1 - distance) < 0 or _three(data, earlier) != three:
+            # The processor could not predict the first of several comparisons. A distance is negative if another
+            # simulated node has used the table during a report.
+            if (earlier - start - 1) | distance | (_DISTANCE_MAX - 1 - distance) < 0 or _three(data, earlier) != three:
                 at += 1
                 continue
             length = _common_length(data, earlier, at, min(stop - at - 2, _COPY_MAX))

@@ -83,9 +83,18 @@ def test_work_on_one_long_string_reports_progress() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.xfail(strict=True, reason="DUMP and MIGRATE compress a long string without a report")
 def test_compressing_one_long_string_reports_progress() -> None:
     assert reports_of(functools.partial(lzf.Compressor().compress, bytes(2 << 20), 2 << 20)) >= 2
+
+
+def test_a_string_stays_whole_if_its_compressor_is_used_during_a_report() -> None:
+    compressor, text = lzf.Compressor(), b"0123456789" * 30_000
+    PROGRESS.listener = lambda: compressor.compress(text[3:5000], 5000)
+    try:
+        compressed = compressor.compress(text, len(text))
+    finally:
+        PROGRESS.listener = None
+    assert lzf.decompress(compressed, len(text)) == text
 
 
 @pytest.mark.long
