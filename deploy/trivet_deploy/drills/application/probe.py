@@ -8,6 +8,7 @@ import os
 import re
 import string
 import time
+from bisect import insort
 from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import cache
@@ -193,8 +194,8 @@ class Prober:
 
     `count_requests` returns how many requests the application has sent to Redis, if the drill can see that.
 
-    A probe joins the record only when all earlier ones have. So the record never shows a success after a request that
-    still hangs.
+    A probe joins the record only when all earlier ones of its page have. So the record never shows a success after a
+    request that still hangs, and a page that hangs does not hide the successes of another.
     """
 
     def __init__(
@@ -212,8 +213,8 @@ class Prober:
         self._usual: dict[str, set[int]] = defaultdict(set)
         # At a low rate, a URL may get no probe before the fault. Its last status at the start counts then.
         self._at_start: dict[str, set[int]] = defaultdict(set)
-        # For each probe that is not in the record, a list that gets it at its end.
-        self._pending: deque[list[Probe]] = deque()
+        # By URL, for each probe that is not in the record, a list that gets it at its end.
+        self._pending: dict[str, deque[list[Probe]]] = defaultdict(deque)
         self._waiting = 0
 
     def address(self, url: str) -> str:
@@ -279,8 +280,8 @@ class Prober:
             self._record.without_redis = [*others, url] if is_idle else others
 
     async def _probe(self, url: str) -> None:
-        started_s, place = self._recorder.now_s(), list[Probe]()
-        self._pending.append(place)
+        started_s, place, pending = self._recorder.now_s(), list[Probe](), self._pending[url]
+        pending.append(place)
         self._waiting += 1
         response = await self._request(url)
         self._waiting -= 1
@@ -289,8 +290,8 @@ class Prober:
         if self._record.has_lost_data and response.status in _ABOUT_DATA:
             error = ""
         place.append(Probe(started_s, self._recorder.now_s(), error, url, response.status))
-        while self._pending and self._pending[0]:
-            self._record.probes += self._pending.popleft()
+        while pending and pending[0]:
+            insort(self._record.probes, pending.popleft()[0], key=lambda each: each.started_s)
 
     def _unusual(self, url: str, status: int) -> str:
         """Return an error if a page has turned into a redirect, as to the login when its session is gone."""

@@ -25,7 +25,8 @@ _COLUMNS_OF_PIPE: Final = 1000
 
 def print_result_line(console: Console, label: str, findings: Findings) -> None:
     """Print one line for a fault of the standard drill."""
-    figures = ", ".join(f"{heading} {cell}" for heading, cell in budget_cells(findings).items() if cell)
+    cells = budget_cells(findings)
+    figures = ", ".join(f"{heading} {cells[heading]}" for heading in ("errors", "recovery") if cells[heading])
     text = styled(f"{label}: ", "") + styled(verdict(findings), verdict_color(findings))
     console.print(text + styled(f" ({figures})" if figures else "", "dim"), soft_wrap=True)
 

@@ -47,7 +47,7 @@ def standard(fault):
         ("sound", "endpoint-silent", "--must-work /about", None),
         ("sound", "endpoint-resets", "--must-work /cart", "no-fallback"),
         ("no-timeout", "endpoint-silent", "", "hangs"),
-        ("leak", "endpoint-resets", "--recovery-timeout 6", "stuck"),
+        ("leak", "endpoint-resets", "--recovery-timeout 6 --probe /about", "stuck"),
         ("logout", "endpoint-refuses", "--recovery-timeout 3", "redirects"),
         ("limited", "endpoint-resets", "", None),
     ],
@@ -58,6 +58,7 @@ def test_the_standard_drill_judges_what_users_meet(bug, fault, options, cause, t
     account = report["application"]["urls"][0]
     assert (account["url"], account["before"]["errors"]) == ("/account", {}), output
     assert account["during"]["errors"], output
+    assert not [each for each in report["application"]["failures"] if "/about" in each]
     if cause is None:
         assert f", {fault}: passed (" in output
     assert ("begins again with --probe-rate" in " ".join(output.split())) == (bug == "limited")

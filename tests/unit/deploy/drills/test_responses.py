@@ -207,7 +207,9 @@ class Site:
 
 async def test_probes_leave_although_an_earlier_one_hangs(autojump_clock):
     site = Site(lambda now_s: (9 if 0.25 < now_s < 0.35 else 0.01, 200), ["/a", "/b"])
-    assert len(await site.probe(1.95)) == 3, "the successes after a hang must not look like a recovery"
+    urls = [each.url for each in await site.probe(1.95)]
+    assert urls.count("/b") == 1, "the successes after a hang must not look like a recovery"
+    assert urls.count("/a") == 10, "the other page has worked"
     assert [each.started_s for each in site.record.probes] == pytest.approx([number / 10 for number in range(20)])
     assert [each.url for each in site.record.probes] == ["/a", "/b"] * 10
 
