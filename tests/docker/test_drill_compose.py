@@ -38,6 +38,13 @@ host, port = os.environ["REDIS_URL"].removeprefix("redis://").split(":")
 found = [each.laddr for each in psutil.net_connections() if each.status == "LISTEN"]
 print("listens at", sorted("bridge" if each.ip == host else each.ip for each in found if each.port == int(port)))
 """
+REDIRECTED = """
+import os, redis
+try:
+    redis.Redis.from_url(os.environ["REDIS_URL"]).get("a")
+except redis.ResponseError as error:
+    print("redirected to a listed node:", str(error).split()[-1] in os.environ["REDIS_CLUSTER_NODES"].split(","))
+"""
 QUICK = "--probe-rate 3 --learn 2 --outage 4 --report drills"
 ONE_FAULT = "endpoint-resets --endpoint --allow-errors 1000"
 
@@ -118,3 +125,24 @@ def test_the_servers_listen_on_no_other_interface(tmp_path):
     (tmp_path / "look.py").write_text(LISTENERS)
     output = run_block("trivet drill --docker-bridge --run 'python look.py'", tmp_path, check=False)
     assert "listens at ['127.0.0.1', 'bridge']" in output
+
+
+@pytest.mark.nightly
+def test_a_redirection_leads_to_the_bridge(tmp_path):
+    require_docker()
+    (tmp_path / "look.py").write_text(REDIRECTED)
+    output = run_block("trivet drill --docker-bridge --cluster --run 'python look.py'", tmp_path, check=False)
+    assert "redirected to a listed node: True" in output
+
+
+@pytest.mark.nightly
+def test_only_a_container_with_the_drills_address_is_killed(tmp_path):
+    require_docker()
+    name = f"drilled{os.getpid()}"
+    sleeper = f"--detach --rm --entrypoint python3 {IMAGE} -c 'import time; time.sleep(600)'"
+    run = f"docker run --name {name}-own -e REDIS_URL {sleeper}; docker run --name {name}-other {sleeper}"
+    try:
+        run_block(f"trivet drill --no-cluster --replicas 0 --run {shlex.quote(run)}", tmp_path, check=False)
+        assert docker("ps", "--format", "{{.Names}}", "--filter", f"name={name}-") == f"{name}-other"
+    finally:
+        run_block(f"docker rm --force {name}-own {name}-other", tmp_path, check=False)
