@@ -131,7 +131,9 @@ def test_the_servers_listen_on_no_other_interface(tmp_path):
 def test_a_redirection_leads_to_the_bridge(tmp_path):
     require_docker()
     (tmp_path / "look.py").write_text(REDIRECTED)
-    output = run_block("trivet drill --docker-bridge --cluster --run 'python look.py'", tmp_path, check=False)
+    # The drill prints the output of a setup that fails.
+    command = "trivet drill --docker-bridge --cluster --setup 'python look.py; false' --run true"
+    output = run_block(command, tmp_path, check=False)
     assert "redirected to a listed node: True" in output
 
 

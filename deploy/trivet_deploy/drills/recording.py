@@ -345,7 +345,7 @@ class Recording:
 
 def target_title(name: str) -> str:
     """Return what people read in place of a target's name, which the JSON report and JUnit keep."""
-    return "one address" if name.endswith("-with-endpoint") else name
+    return {"endpoint": "one address", "proxy": "the proxy"}.get(name.rpartition("-with-")[2], name)
 
 
 def shard_of(slot: int, shards: Sequence[tuple[int, int]]) -> int:
