@@ -160,6 +160,7 @@ class _DocumentLoader(Loader):
             self._parser.feed(piece, self.count == 0)
         except (JsonError, ValueError) as error:
             raise _malformed(self._begin, error) from None
+        self.value = JsonDocument(b"", self._parser.root, self._parser.counted_bytes)
 
     def _read_end(self) -> None:
         if self.source.length() != ITEM_END:

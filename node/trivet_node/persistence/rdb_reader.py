@@ -122,7 +122,7 @@ class RdbReader:
         # Only for read_records().
         self._records: list[Record] | None = None
         self._database_index: int = 0
-        # Only for small_step(): what loads the present value, its key and offset, and its remaining steps.
+        # Only for small_step(): what loads the current value, its key and offset, and its remaining steps.
         self.loader: Loader | None = None
         self._uses_loaders: bool = False
         self._loaded_key: bytes = b""

@@ -65,12 +65,12 @@ class PieceParser:
         self._containers: list[Any] = []
         self._brackets: bytes = b""
         # The sum of the pieces. It also counts the values that a repeated name has replaced.
-        self._size_bytes: i64 = 0
+        self.counted_bytes: i64 = 0
         self._repeats_names: bool = False
 
     def size_bytes(self) -> i64:
         """Return tree_bytes() of the finished tree."""
-        return tree_bytes(self.root) if self._repeats_names else self._size_bytes
+        return tree_bytes(self.root) if self._repeats_names else self.counted_bytes
 
     def feed(self, part: bytes, is_last: bool) -> None:
         """Parse the pieces that are complete. Raises what parse_in_pieces() raises."""
@@ -105,13 +105,13 @@ class PieceParser:
             self.root = tree
         unfinished = _take_end_marks(tree, end_mark)
         if self._counts_memory:
-            self._size_bytes += tree_bytes(tree)
+            self.counted_bytes += tree_bytes(tree)
         self._graft(tree, begin_mark, unfinished)
         # Only a count of the whole tree may refuse it. The margin of an eighth keeps these counts rare.
         allowance = self._allowance
-        if allowance is not None and int(self._size_bytes) > allowance.value_bytes() * 9 // 8:
-            self._size_bytes = tree_bytes(self.root)
-            allowance.require(int(self._size_bytes))
+        if allowance is not None and int(self.counted_bytes) > allowance.value_bytes() * 9 // 8:
+            self.counted_bytes = tree_bytes(self.root)
+            allowance.require(int(self.counted_bytes))
         self._containers, self._brackets = unfinished, left_open
 
     def _graft(self, tree: Any, mark: str, unfinished: list[Any]) -> None:
@@ -120,7 +120,7 @@ class PieceParser:
             if level < len(unfinished) and unfinished[level] is tree:
                 unfinished[level] = container
             if self._counts_memory:
-                self._size_bytes += joining_bytes(container, tree, mark)
+                self.counted_bytes += joining_bytes(container, tree, mark)
             count = len(container) + len(tree) - 1
             if isinstance(container, list):
                 inner = tree.pop(0)

@@ -20,6 +20,7 @@ from trivet_node.values.json.pieces import PieceParser, PieceWriter
 from trivet_node.values.json.sizes import tree_bytes
 from trivet_node.values.json.text import copy_tree, json_text, parse_json
 from trivet_node.values.progress import PROGRESS
+from trivet_node.values.types import mix_value
 
 
 def filled(shape: str, size: int) -> TestNode:
@@ -53,7 +54,7 @@ def contents(node: TestNode) -> dict[bytes, object]:
     found = {}
     for key in node.run("KEYS *"):
         answer = node.call(*QUESTIONS[node.call("TYPE", key)](key)) if node.call("TYPE", key) == b"stream" else None
-        found[key] = answer, node.call("DEBUG", "DIGEST-VALUE", key), node.call("OBJECT", "ENCODING", key)
+        found[key] = answer, mix_value(0, node.database.find(key)), node.call("OBJECT", "ENCODING", key)
     return found
 
 

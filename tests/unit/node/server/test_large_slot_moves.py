@@ -12,6 +12,7 @@ from trivet_node.cluster.slot_export import WAITS_FOR_SNAPSHOT
 from trivet_node.cluster.slots import range_of_slots
 from trivet_node.persistence.slot_migration import SlotWriter
 from trivet_node.server.slot_migration import exports
+from trivet_node.values.types import mix_value
 from trivet_wire.slots import key_slot
 
 pytestmark = pytest.mark.long
@@ -61,7 +62,7 @@ def state_of(node: BusNode) -> object:
     value = node.database.find(b"a")
     assert not hasattr(value, "recount_bytes") or value.recount_bytes() == value.memory_bytes()
     node.run("READONLY")
-    return node.run("DUMP a") if node.run("TYPE a") in (b"stream", b"zset") else node.run("DEBUG DIGEST-VALUE a")
+    return node.run("DUMP a") if node.run("TYPE a") in (b"stream", b"zset") else mix_value(0, value)
 
 
 @pytest.mark.interpreted
@@ -108,6 +109,16 @@ def test_a_move_that_ends_in_a_value_leaves_nothing_of_it(shape: str, victim: st
         assert node.run("DBSIZE") == 0
         assert not node.server.slot_imports
     assert move.source.database.find(b"a") is not None
+
+
+@pytest.mark.parametrize("shape", ["document, records", "zset, members"])
+def test_a_value_that_is_half_loaded_counts_with_its_memory(shape: str) -> None:
+    move = Move(shape)
+    for request in list(move.writer.chunks())[:-2]:
+        move.send(request)
+    [running] = move.target.server.slot_imports
+    assert running.loader.unstored_bytes() > move.source.run("MEMORY USAGE a") / 2
+    assert running.loader.unfinished_value().part_lists()
 
 
 def test_a_part_with_bad_data_ends_the_move() -> None:
