@@ -17,6 +17,9 @@ from trivet_deploy import LocalCluster
 from trivet_deploy.admin.backup import large_keys
 from trivet_deploy.admin.backup.contents import RdbFile
 from trivet_deploy.admin.backup.pieces import pieces_of
+from trivet_node.persistence.dump import dump_value, restore_value
+from trivet_node.values.encoding_limits import EncodingLimits
+from trivet_node.values.json.text import parse_json
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.slots import key_slot
 
@@ -168,6 +171,18 @@ def test_documents_and_expiring_fields(node):
     assert before[1][1] == 4 * 10**12 + 10**11 + 1
     assert "one request" not in restore(save(node), node.port, "--flush", "--timeout", 0)
     assert [node.call(*read) for read in reads] == before
+
+
+def test_a_document_that_is_too_deep_for_commands_is_written_whole(node):
+    deep = "[" * 100 + "]" * 100
+    node.call("JSON.SET", "document", "$", f'{{"pad": "{"x" * 600_000}", "deep": {deep}}}')
+    payload = node.call("DUMP", "document")
+    document = restore_value(payload, EncodingLimits())
+    document.store(parse_json(document.text().replace(b"[]", b"[" * 50 + b"]" * 50), 256), 0)
+    node.call("RESTORE", "document", 0, dump_value(document, EncodingLimits(), False), "REPLACE")
+    before = node.call("JSON.GET", "document")
+    assert "one request" in restore(save(node), node.port, "--flush")
+    assert node.call("JSON.GET", "document") == before
 
 
 def test_fields_may_expire_while_their_hash_is_built(node, at_piece):

@@ -113,6 +113,8 @@ class LargeKeys:
             results = await link.results()
             if results is None or isinstance(results[1], ErrorReply):
                 raise _DraftChanged
+            if isinstance(results[0], ErrorReply):
+                raise BackupError(f"{link.address} has the key {quoted_key(key)} with a wrong TTL: {results[0]}")
             return bool(results[1])
         except _DraftChanged:
             _, now = await link.call([[b"UNLINK", draft, stamp], [b"TIME"]])
@@ -121,7 +123,8 @@ class LargeKeys:
                 return True
             raise TemporaryError(f"{link.address} has lost pieces of the key {quoted_key(key)}") from None
         except ErrorReply as error:
-            if error.code in ("ERR", "NOPERM"):
+            # The errors of JSON's parser have no code.
+            if error.code in ("ERR", "NOPERM") or not error.code.isupper():
                 raise NotInPieces(str(error)) from error
             raise refusal(f"{link.address} refused the key {quoted_key(key)}", error) from error
 

@@ -64,6 +64,8 @@ async def refusal_of_pieces(
             for reply in replies:
                 if str(reply).startswith((*_REFUSALS, "EXECABORT")):
                     return str(reply)
+            if replies[0] != b"OK":
+                return str(replies[0])
     return None
 
 

@@ -44,7 +44,7 @@ _REST_FACTOR: Final = 9
 _TICK_S: Final = 0.1
 # While writers wait anyway, a long list must be read before the pause ends.
 _PAUSED_STEP_BYTES: Final = 64 * STEP_BYTES
-# A node needs about a millisecond for the digests of so much memory.
+# A node needs about a millisecond for the digests of this much memory.
 _DIGESTED_BYTES: Final = 1024 * 1024
 _POLL_S: Final = 0.002
 _POSITION: Final = ("INFO", "replication")
