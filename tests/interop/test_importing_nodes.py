@@ -6,7 +6,7 @@ from tests.support.clusters import KINDS, kit_cluster
 from tests.support.processes import HOST
 from trivet_client.options import Options
 from trivet_deploy.admin.cluster.rebalancing import unfinished_moves
-from trivet_deploy.admin.cluster.view import Cluster
+from trivet_deploy.admin.cluster.view import ClusterConnections
 from trivet_wire.addresses import Address
 from trivet_wire.slots import key_slot
 
@@ -25,7 +25,7 @@ async def test_an_importing_node_learns_the_new_owner(kind: str) -> None:
         importing = ("CLUSTER", "SETSLOT", slot, "IMPORTING", running.node_id(source))
         assert running.call(target, *importing) == b"OK"
         running.kill(source)
-        cluster = Cluster(Address(HOST, target), Options())
+        cluster = ClusterConnections(Address(HOST, target), Options())
         try:
             view = await cluster.settled_view(FAILOVER_TIMEOUT_S)
             assert view.owners[slot] == running.node_id(successor).decode()

@@ -18,7 +18,7 @@ from tests.support.processes import (
     start_trivet_node,
     wait_until,
 )
-from trivet_deploy.admin.cluster.formation import Layout, Member, form, wait_until_ready
+from trivet_deploy.admin.cluster.formation import Member, Roster, form, wait_until_ready
 from trivet_wire.addresses import Address
 
 pytestmark = pytest.mark.long
@@ -55,8 +55,8 @@ def sides(tmp_path: Path) -> Iterator[list[Side]]:
 
 async def form_cluster(sides: list[Side]) -> None:
     members = tuple(Member(f"node-{side.node.port}", Address(*side.node.address)) for side in sides)
-    await form(Layout(members, ()), 20.0)
-    await wait_until_ready(Layout(members, ()), 20.0)
+    await form(Roster(members, ()), 20.0)
+    await wait_until_ready(Roster(members, ()), 20.0)
     wait_until(lambda: outside_is_known(sides), 10.0, "gossip brings the external endpoints")
 
 

@@ -19,7 +19,7 @@ from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.rules import served, watch_rules
 from trivet_deploy.internal.selftest.seeds import faults
 from trivet_deploy.internal.selftest.seeds.heavy_work import is_calm
-from trivet_deploy.internal.selftest.seeds.plan import Fault, Plan
+from trivet_deploy.internal.selftest.seeds.plan import Fault, SeedPlan
 from trivet_deploy.internal.selftest.seeds.run import run_plan
 from trivet_deploy.internal.selftest.system import GROUP, Deployment
 from trivet_wire.connection import ErrorReply
@@ -270,7 +270,7 @@ def test_a_disk_fails_between_a_write_without_a_reply_and_the_ping_after_it(simu
 
 def test_a_partition_is_declined_if_there_is_only_one_other_machine():
     shape = Deployment(replicas=0, sentinels=0, mode="async")
-    outcome = run_plan(Plan(0, shape, ["log"], (Fault(faults.partition, 0),), 500, 0, duration_ms=100))
+    outcome = run_plan(SeedPlan(0, shape, ["log"], (Fault(faults.partition, 0),), 500, 0, duration_ms=100))
     assert (outcome.failure, outcome.declined) == ("", {"partition": 1})
 
 

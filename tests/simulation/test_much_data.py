@@ -5,7 +5,7 @@ import pytest
 
 from tests.simulation.operating import KEY, demand, run_until_logged, send
 from trivet_deploy.internal.selftest.seeds import actions, faults, much_data
-from trivet_deploy.internal.selftest.seeds.plan import Fault, Plan
+from trivet_deploy.internal.selftest.seeds.plan import Fault, SeedPlan
 from trivet_deploy.internal.selftest.seeds.run import run_plan
 from trivet_deploy.internal.selftest.system import Deployment
 
@@ -21,7 +21,7 @@ def play(monkeypatch, shape, *effects):
     """Run a plan that would end long before one step. Its faults are 300 ms apart."""
     monkeypatch.setattr(much_data, "STEPS_MS", {(STEP_MS, STEP_MS): 1})
     planned = [Fault(each, 0, 300 * number, is_cause=True, is_chore=True) for number, each in enumerate(effects)]
-    outcome = run_plan(Plan(0, shape, ["log"], tuple(planned), 500, 0, duration_ms=300 * len(planned)))
+    outcome = run_plan(SeedPlan(0, shape, ["log"], tuple(planned), 500, 0, duration_ms=300 * len(planned)))
     assert (outcome.failure, outcome.declined) == ("", {})
     return outcome
 

@@ -20,7 +20,7 @@ from trivet_deploy.internal.selftest.excuses import Reason
 from trivet_deploy.internal.selftest.load.receipts import NOT_RUN, RECOVERED
 from trivet_deploy.internal.selftest.seeds import much_data
 from trivet_deploy.internal.selftest.seeds.actions import slot_move
-from trivet_deploy.internal.selftest.seeds.plan import RECEIPTS, THEMES, Fault, Plan, plan_of
+from trivet_deploy.internal.selftest.seeds.plan import RECEIPTS, THEMES, Fault, SeedPlan, plan_of
 from trivet_deploy.internal.selftest.seeds.run import run_plan
 from trivet_deploy.internal.selftest.system import GROUP, HEALED_LIMIT_MS, Deployment, System
 from trivet_deploy.model.settings import SHIPPED
@@ -97,7 +97,7 @@ def test_a_move_may_wait_for_a_lost_target_only_until_its_timeout_and_without_ho
     step = "holds the requests on the slots" if flaw == "holds requests" else "begins to send the keys"
     faults = (Fault(slot_move, 0, time_ms=100), Fault(lose_target, 0, step=f"slot move: the source {step}"))
     shape = Deployment(shards=2, mode="sync", settings={"repl-timeout": 35})
-    outcome = run_plan(Plan(0, shape, ["log"], faults, latency_us=100, split_chance=0, duration_ms=500))
+    outcome = run_plan(SeedPlan(0, shape, ["log"], faults, latency_us=100, split_chance=0, duration_ms=500))
     assert outcome.failure == ("not healed: b1 still moves slots" if flaw else "")
     assert outcome.timeline[-1].time_ms > HEALED_LIMIT_MS
 

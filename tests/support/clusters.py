@@ -116,7 +116,7 @@ def form_cluster(servers: Sequence[ServerProcess], replicas: int = 0) -> None:
         formation.Member(names[index], Address(*server.address), names[index % shards] if index >= shards else "")
         for index, server in enumerate(servers)
     )
-    layout = formation.Layout(members, sentinels=())
+    layout = formation.Roster(members, sentinels=())
     trio.run(formation.form, layout, FORMING_TIMEOUT_S)
     trio.run(formation.wait_until_ready, layout, FORMING_TIMEOUT_S)
     if replicas:

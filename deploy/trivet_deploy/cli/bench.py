@@ -38,7 +38,7 @@ from trivet_deploy.internal.bench.growth.whole_values import chosen_operations, 
 from trivet_deploy.internal.bench.hit_rates import POLICIES, QUICK_REQUESTS, REQUESTS, measure_hit_rates
 from trivet_deploy.internal.bench.large.command import BUDGET_S, REAL_SIZES, SIMULATED_SIZES, LargeOptions, bench_large
 from trivet_deploy.internal.bench.libraries.run import bench_libraries
-from trivet_deploy.internal.bench.measure import Sample, measure, prepare
+from trivet_deploy.internal.bench.measure import Measurement, measure, prepare
 from trivet_deploy.internal.bench.memory import (
     CACHED_STRING,
     COUNT,
@@ -364,7 +364,7 @@ def _groups(cases: Sequence[Case], key: Callable[[Case], object]) -> list[list[C
     return [list(group) for _, group in groupby(cases, key)]
 
 
-def _run_group(cases: Sequence[Case], programs: list[_Program], rounds: int, console: Console) -> list[Sample]:
+def _run_group(cases: Sequence[Case], programs: list[_Program], rounds: int, console: Console) -> list[Measurement]:
     """Measure cases of one setup on new servers."""
     with tempfile.TemporaryDirectory(prefix="trivet-bench-") as folder, ExitStack() as stack:
         servers = [
@@ -374,7 +374,7 @@ def _run_group(cases: Sequence[Case], programs: list[_Program], rounds: int, con
         return _run_rounds(cases, servers, rounds, console)
 
 
-def _print_held_keys(cases: Sequence[Case], samples: Sequence[Sample], console: Console) -> None:
+def _print_held_keys(cases: Sequence[Case], samples: Sequence[Measurement], console: Console) -> None:
     for case in cases:
         held = {sample.server: sample.keys for sample in samples if sample.case == case.name}
         if held and case.setup == FULL_CACHE:
@@ -433,7 +433,7 @@ def _progress(console: Console) -> Progress:
     return Progress(*columns, console=console, transient=True, disable=not console.is_terminal)
 
 
-def _run_rounds(cases: Sequence[Case], servers: list[Server], rounds: int, console: Console) -> list[Sample]:
+def _run_rounds(cases: Sequence[Case], servers: list[Server], rounds: int, console: Console) -> list[Measurement]:
     samples = []
     with _progress(console) as progress:
         bar = progress.add_task("", total=rounds * len(cases) * len(servers))

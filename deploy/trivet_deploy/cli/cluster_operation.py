@@ -15,7 +15,7 @@ from trivet_client import Options as ClientOptions
 from trivet_deploy.admin.cluster.costs import METRICS, SLOTS
 from trivet_deploy.admin.cluster.display import ProgressDisplay, document, show
 from trivet_deploy.admin.cluster.operation import Metric, Operation
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
 from trivet_deploy.cli.connecting import client_options, connection_options
 from trivet_deploy.signals import until_signal
@@ -46,9 +46,9 @@ class Options:
     def metric(self) -> Metric:
         return Metric(self.by, self.seconds)
 
-    def open_cluster(self, entry: Address, notify: Callable[[str], None]) -> Cluster:
+    def open_cluster(self, entry: Address, notify: Callable[[str], None]) -> ClusterConnections:
         """Return the cluster of a node. Nothing is connected yet."""
-        return Cluster(entry, self.client_options, notify)
+        return ClusterConnections(entry, self.client_options, notify)
 
 
 def options_of(
@@ -126,7 +126,7 @@ async def _return_true(run: Callable[..., Awaitable[None]], *arguments: Any) -> 
     return True
 
 
-def _run_until_signal(cluster: Cluster, operate: Callable[[], Awaitable[T]]) -> T | None:
+def _run_until_signal(cluster: ClusterConnections, operate: Callable[[], Awaitable[T]]) -> T | None:
     """Return the result of an operation, or None after a signal."""
 
     async def run() -> T | None:

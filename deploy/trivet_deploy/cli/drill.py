@@ -52,9 +52,9 @@ from trivet_deploy.drills.targets.kinds import MISSING, TARGETS
 from trivet_deploy.drills.targets.running import NotRestored, RunningKind
 from trivet_deploy.drills.targets.target import Ability
 from trivet_deploy.faults.table import spelled_as
-from trivet_deploy.internal.frameworks.drill import Plan as FrameworksPlan
+from trivet_deploy.internal.frameworks.drill import FaultCounts as FrameworksPlan
 from trivet_deploy.tables import Terminal
-from trivet_deploy.testing.layout import DOWN_AFTER_MS
+from trivet_deploy.testing.group_spec import DOWN_AFTER_MS
 
 # A drill keeps all operations in memory.
 _DURATION_MAX_S = 7200

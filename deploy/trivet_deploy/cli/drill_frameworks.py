@@ -19,9 +19,9 @@ from trivet_deploy.internal.frameworks.drill import (
     OUTAGE_S,
     REPLIES_PER_FAULT,
     SETUPS,
+    FaultCounts,
     Framework,
     Outcome,
-    Plan,
     run_drill,
 )
 from trivet_deploy.signals import Interrupted, run_until_signal
@@ -106,7 +106,7 @@ def check_options(context: click.Context, scenarios: Sequence[str]) -> None:
         raise click.UsageError("--proxy-restarts cannot run on redis, which has no proxy")
 
 
-def run(target: str, names: Sequence[str], arq_directory: Path | None, plan: Plan, seed: int) -> bool:
+def run(target: str, names: Sequence[str], arq_directory: Path | None, plan: FaultCounts, seed: int) -> bool:
     """Return whether the drill has passed on `target`. For any other than SETUPS, Trivet decides, and Redis follows."""
     console = Terminal()
     frameworks = _installed(names, arq_directory, console)

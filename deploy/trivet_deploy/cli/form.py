@@ -7,7 +7,7 @@ import attrs
 import click
 import trio
 
-from trivet_deploy.admin.cluster.formation import Layout, Member, Progress
+from trivet_deploy.admin.cluster.formation import Member, Progress, Roster
 from trivet_deploy.admin.cluster.upkeep import Upkeep
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
 from trivet_deploy.cli.directory_options import errors_shown
@@ -74,7 +74,7 @@ async def _watch_until_signal(upkeep: Upkeep, timeout_s: float) -> None:
         await upkeep.run_for_ever(timeout_s)
 
 
-def _layout(nodes: tuple[str, ...], replicas: int, sentinels: tuple[str, ...]) -> Layout:
+def _layout(nodes: tuple[str, ...], replicas: int, sentinels: tuple[str, ...]) -> Roster:
     """Return the layout for the nodes at these addresses. Primaries come first, as with `trivet up`."""
     if replicas < 0 or len(nodes) % (1 + replicas):
         raise click.UsageError(f"{len(nodes)} nodes cannot be split into primaries with {replicas} replicas each")
@@ -83,4 +83,4 @@ def _layout(nodes: tuple[str, ...], replicas: int, sentinels: tuple[str, ...]) -
         Member(name, address_of(name), "" if index < primaries else nodes[index % primaries])
         for index, name in enumerate(nodes)
     )
-    return Layout(members, tuple((name, address_of(name)) for name in sentinels))
+    return Roster(members, tuple((name, address_of(name)) for name in sentinels))

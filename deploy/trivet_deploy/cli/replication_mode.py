@@ -6,7 +6,7 @@ import click
 import trio
 
 from trivet_deploy.admin.cluster.replication_mode import save_settings, set_mode, wait_for_mode
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem
 from trivet_deploy.admin.monitoring.monitor import open_monitor
 from trivet_deploy.admin.queries.connection import SERVER_ERRORS, describe
 from trivet_deploy.cli.monitor_options import Target, choose_target, target_options
@@ -46,7 +46,7 @@ async def _switch(target: Target, mode: str, timeout_s: int) -> None:
             raise ClusterProblem(f"nothing was changed: {'; '.join(found)}")
         nodes = [node.address for node in sample.nodes if MODE_SETTING in node.settings]
         serving = [node.address for primary in sample.owners for node in (primary, *sample.replicas_of(primary))]
-        cluster = Cluster(target.entries[0], target.options, echo)
+        cluster = ClusterConnections(target.entries[0], target.options, echo)
         try:
             await set_mode(cluster, nodes, mode)
             await save_settings(cluster, nodes, mode)

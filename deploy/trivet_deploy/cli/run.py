@@ -9,7 +9,7 @@ from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.cli.fault import FaultOptions, fault_options
 from trivet_deploy.cli.server_options import ServerChoice, program_option, server_options
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.testing.layout import DOWN_AFTER_MS, Layout
+from trivet_deploy.testing.group_spec import DOWN_AFTER_MS, GroupSpec
 from trivet_deploy.testing.lending import Lender, inherited_variables
 
 if sys.platform == "win32":
@@ -42,7 +42,7 @@ def run(context: click.Context, /, *, command: tuple[str, ...], faults: FaultOpt
     COMMAND gets the signals of this process, which ends with the exit status of COMMAND.
     """
     with errors_shown():
-        group = ServerChoice.take(options).applied_to(Layout()).group()
+        group = ServerChoice.take(options).applied_to(GroupSpec()).group()
         if group.uses_tls and faults.address is not None and faults.address.host != LOOPBACK:
             raise click.UsageError("--tls cannot go with --faults-bind: its certificate is only for this machine")
         faults.prepare(group)

@@ -18,7 +18,7 @@ from trivet_wire.process.portable import IS_WINDOWS
 
 if TYPE_CHECKING:
     # The test kit would delay the start of `trivet up`.
-    from trivet_deploy.testing.layout import Layout
+    from trivet_deploy.testing.group_spec import GroupSpec
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -130,7 +130,7 @@ class ServerChoice:
     def _has_endpoint(self) -> bool:
         return self.endpoint or self.endpoint_port is not None
 
-    def applied_to(self, usual: "Layout") -> "Layout":
+    def applied_to(self, usual: "GroupSpec") -> "GroupSpec":
         """Return the usual servers of a command, changed by the options. Raises UsageError or PlanError."""
         layout = attrs.evolve(usual, server=self.server or usual.server)
         if self.sync and not layout.is_trivet:
@@ -148,7 +148,7 @@ class ServerChoice:
             settings=self._settings(layout.is_trivet),
         )
 
-    def _shape(self, usual: "Layout") -> Shape:
+    def _shape(self, usual: "GroupSpec") -> Shape:
         is_cluster = self.cluster
         front = "--proxy" if self.proxy else "--endpoint" if self._has_endpoint else None
         if is_cluster is None:
@@ -167,7 +167,7 @@ class ServerChoice:
         given = {name: count for name, count in counts.items() if count is not None}
         return attrs.evolve(shape, down_after_ms=self.down_after_ms or usual.shape.down_after_ms, **given)
 
-    def _is_one_node(self, usual: "Layout") -> bool:
+    def _is_one_node(self, usual: "GroupSpec") -> bool:
         if self.replicas or self.sentinels or self.proxy or self._has_endpoint or self.sync:
             return False
         # Replicas without sentinels would never take over, and sentinels without replicas could do nothing.

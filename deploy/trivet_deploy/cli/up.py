@@ -25,9 +25,9 @@ from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.folders import saved_mode
 from trivet_deploy.servers.launcher.known import default_cluster_folder, displaced_folder, folder_of, usual_folder
 from trivet_deploy.servers.launcher.lifecycle import (
-    Cluster,
     LaunchError,
     Missing,
+    UpCluster,
     launch,
     make_ready,
     prepare,
@@ -382,7 +382,7 @@ def _changes(started: list[str], continued: list[str]) -> str:
     return "; ".join(texts) or "started again: nothing, because all processes run"
 
 
-def _wait(cluster: Cluster, detach: bool, needs_all: bool) -> None:
+def _wait(cluster: UpCluster, detach: bool, needs_all: bool) -> None:
     """Run _wait_and_show(). In the foreground, a signal is its usual end. With `detach`, a signal raises Abort."""
     try:
         with unwrap_group(LaunchError, NotReady, _Incomplete):
@@ -392,7 +392,7 @@ def _wait(cluster: Cluster, detach: bool, needs_all: bool) -> None:
             raise click.Abort from None
 
 
-async def _wait_and_show(cluster: Cluster, detach: bool, needs_all: bool) -> None:
+async def _wait_and_show(cluster: UpCluster, detach: bool, needs_all: bool) -> None:
     """Wait until the cluster is ready and show it. In the foreground, then wait for the cluster's end."""
     missing = await make_ready(cluster, needs_all=needs_all)
     ready_s = age_s(identify(os.getpid()))
@@ -406,7 +406,7 @@ async def _wait_and_show(cluster: Cluster, detach: bool, needs_all: bool) -> Non
         await _show_events(cluster)
 
 
-async def _show_events(cluster: Cluster) -> None:
+async def _show_events(cluster: UpCluster) -> None:
     """Show failovers, and processes that end, until all have ended."""
     writer = EventWriter(echo)
     async with trio.open_nursery() as nursery:
@@ -416,7 +416,7 @@ async def _show_events(cluster: Cluster) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def _show_status(cluster: Cluster, ready_s: float, missing: Missing) -> None:
+async def _show_status(cluster: UpCluster, ready_s: float, missing: Missing) -> None:
     rows = await gather(cluster.plan, cluster.processes)
     console = Terminal()
     console.print(status_table(rows, str(cluster.folder)))
@@ -441,7 +441,7 @@ async def _show_status(cluster: Cluster, ready_s: float, missing: Missing) -> No
     console.print(f"ready in {ready_s:.1f} s: {_client_command(cluster, port)}", highlight=False, soft_wrap=True)
 
 
-def _proxy_url(cluster: Cluster) -> str:
+def _proxy_url(cluster: UpCluster) -> str:
     """Return the URL in the form of redis-py. The word PASSWORD stands for the password, which logs must not get."""
     plan = cluster.plan
     (proxy,) = plan.proxies
@@ -454,7 +454,7 @@ def _proxy_url(cluster: Cluster) -> str:
     return f"rediss://{place}?ssl_cert_reqs=required&ssl_ca_certs={quote(str(authority))}"
 
 
-def _client_command(cluster: Cluster, port: int) -> str:
+def _client_command(cluster: UpCluster, port: int) -> str:
     plan = cluster.plan
     options = ["-c"] * plan.shape.is_cluster + ["--askpass"] * (plan.options.password != "")
     if plan.options.tls:

@@ -17,7 +17,7 @@ import trio
 
 from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.rebalancing import carry_out
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
 from trivet_deploy.drills.application.watcher import OWN_NAME
 from trivet_deploy.drills.faults import CLIENTS, Faults
 from trivet_deploy.drills.keys import keys_between
@@ -539,7 +539,9 @@ async def move_half_of_shard(faults: Faults, back: bool = False) -> None:
         return [Move(view.owners[left[0]], target, left)] if left else []
 
     entry = next(node for node in faults.nodes if node.shard != faults.shard)
-    cluster = Cluster(entry.address, attrs.evolve(faults.target.options_of(entry), client_name=OWN_NAME, protocol=3))
+    cluster = ClusterConnections(
+        entry.address, attrs.evolve(faults.target.options_of(entry), client_name=OWN_NAME, protocol=3)
+    )
     try:
         with trio.move_on_after(_MOVE_TIMEOUT_S) as limit:
             await carry_out(cluster, plan, _EventProgress(faults))

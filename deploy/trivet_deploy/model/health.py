@@ -30,7 +30,7 @@ from trivet_deploy.model.info import (
     set_aside_warnings,
     sync_state,
 )
-from trivet_deploy.model.sample import CLOCK_TOLERANCE_S, NO_ANSWER, SETTINGS, FleetSample, NodeSample, Sample
+from trivet_deploy.model.sample import CLOCK_TOLERANCE_S, NO_ANSWER, SETTINGS, FleetSample, NodeSample, ServerSample
 from trivet_deploy.tables import key_text
 from trivet_wire.addresses import Address
 from trivet_wire.slots import SLOT_COUNT
@@ -294,7 +294,7 @@ def _obstacle(sample: FleetSample, replica: NodeSample) -> str:
     return "the other primaries are no majority" if len(answering) <= needed else ""
 
 
-def voters(sample: FleetSample) -> tuple[Sequence[Sample], int]:
+def voters(sample: FleetSample) -> tuple[Sequence[ServerSample], int]:
     """Return the voters that answer and can save a vote, and how many votes a failover needs."""
     if sample.sentinels:
         quorums = [int(group["quorum"]) for sentinel in sample.sentinels for group in sentinel.groups]

@@ -9,7 +9,7 @@ from typing import Final
 
 from trivet_deploy.model.cluster_nodes import NodeView, own_view, roles, slot_owners
 from trivet_deploy.model.info import pairs, primary_of, sync_problem
-from trivet_deploy.model.sample import FleetSample, NodeSample, Sample
+from trivet_deploy.model.sample import FleetSample, NodeSample, ServerSample
 from trivet_wire.connection import Reply
 
 CLUSTER_DOWN: Final = "cluster down"
@@ -43,7 +43,7 @@ def member_problem(node: NodeSample) -> str:
     return "" if node.is_primary and node.slots == 0 else sync_problem(node.info)
 
 
-def proxy_problem(proxy: Sample, primary_port: int | None = None) -> str:
+def proxy_problem(proxy: ServerSample, primary_port: int | None = None) -> str:
     if not (primary := primary_of(proxy.info)):
         return "knows no primary"
     return "" if primary_port is None or primary.endswith(f":{primary_port}") else "does not follow the primary yet"

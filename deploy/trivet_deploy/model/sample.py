@@ -73,7 +73,7 @@ def merge(reports: Iterable[Failover]) -> list[Failover]:
 
 
 @attrs.frozen
-class Sample:
+class ServerSample:
     """The fields of a server's INFO. If it does not answer, there are none, and `problem` is the reason.
 
     `error` is the failure in detail, such as `Connection refused`.
@@ -120,7 +120,7 @@ class Sample:
 
 
 @attrs.frozen
-class NodeSample(Sample):
+class NodeSample(ServerSample):
     """A node. Outside a cluster, `cluster` is empty, and `slots` and its own `view` are None.
 
     `durations` has for each command (microseconds, number of calls up to this duration), as LATENCY HISTOGRAM.
@@ -169,7 +169,7 @@ class NodeSample(Sample):
 
 
 @attrs.frozen
-class SentinelSample(Sample):
+class SentinelSample(ServerSample):
     """A sentinel. `groups` are from SENTINEL MASTERS. `without_quorum` names those for which CKQUORUM fails."""
 
     groups: Sequence[Mapping[str, str]] = ()
@@ -212,12 +212,12 @@ class FleetSample:
     nodes: Sequence[NodeSample]
     sentinels: Sequence[SentinelSample]
     # Their `info` is that of PROXY INFO.
-    proxies: Sequence[Sample] = ()
+    proxies: Sequence[ServerSample] = ()
     # Only `check --data` has them.
     comparisons: Sequence[Comparison] | None = None
 
     @property
-    def servers(self) -> list[tuple[str, Sample]]:
+    def servers(self) -> list[tuple[str, ServerSample]]:
         """All servers, each after its kind: `node`, `sentinel` or `proxy`."""
         kinds = {"node": self.nodes, "sentinel": self.sentinels, "proxy": self.proxies}
         return [(kind, server) for kind, servers in kinds.items() for server in servers]

@@ -2,7 +2,7 @@
 
 cluster         a cluster, and the state with which its nodes start
 standalone      a single node, and a primary with replicas and sentinels
-layout          describes the servers of `trivet run` or a drill, and makes their group
+group_spec      describes the servers of `trivet run` or a drill, and makes their group
 lending         the variables of a command that uses a group, and the answers to its `trivet` commands
 breakable       what all of them can suffer: partitions, lost replies, errors, lag, a later time
 chaos/          faults that are drawn from a seed, and the story of a run

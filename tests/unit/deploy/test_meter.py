@@ -7,8 +7,8 @@ import trio
 
 from trivet_client import Options
 from trivet_deploy.admin.cluster import formation, membership
-from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, Progress
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
+from trivet_deploy.admin.cluster.formation import Member, NotReady, Progress, Roster
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem
 from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_deploy.meter import Meter
 from trivet_deploy.tables import Terminal
@@ -66,12 +66,12 @@ def copy(monkeypatch):
 
 async def as_up(meter):
     await formation.wait_until_ready(
-        Layout((Member(str(REPLICA), REPLICA),), (), False, progress=Progress(meter=meter)), 30
+        Roster((Member(str(REPLICA), REPLICA),), (), False, progress=Progress(meter=meter)), 30
     )
 
 
 async def as_add_node(meter):
-    cluster = Cluster(PRIMARY, Options())
+    cluster = ClusterConnections(PRIMARY, Options())
     cluster.meter = meter
     await membership.replicate(cluster, REPLICA, "b" * 40)
 

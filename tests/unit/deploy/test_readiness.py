@@ -6,7 +6,7 @@ from attrs import evolve
 from trivet_client import Options
 from trivet_deploy.admin.backup.layout import Servers
 from trivet_deploy.model import readiness
-from trivet_deploy.model.sample import Sample, read_node, read_role
+from trivet_deploy.model.sample import ServerSample, read_node, read_role
 from trivet_wire.addresses import Address
 
 HERE = Address("127.0.0.1", 1)
@@ -52,9 +52,9 @@ def test_only_a_primary_without_slots_need_not_be_a_member():
 
 
 def test_a_proxy_must_know_the_primary():
-    proxy = Sample(HERE, {"primary_address": "127.0.0.1:12"})
+    proxy = ServerSample(HERE, {"primary_address": "127.0.0.1:12"})
     assert [bool(readiness.proxy_problem(proxy, port)) for port in (None, 12, 2)] == [False, False, True]
-    assert readiness.proxy_problem(Sample(HERE)) == "knows no primary"
+    assert readiness.proxy_problem(ServerSample(HERE)) == "knows no primary"
 
 
 def test_each_slot_needs_one_working_owner():

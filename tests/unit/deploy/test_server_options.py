@@ -9,13 +9,13 @@ from trivet_deploy.cli.run import run
 from trivet_deploy.cli.server_options import ServerChoice
 from trivet_deploy.cli.up import up
 from trivet_deploy.drills.targets.kinds import TARGETS, TargetKind
-from trivet_deploy.testing.layout import Layout
+from trivet_deploy.testing.group_spec import GroupSpec
 
 
 def layout_of(line):
     name, *words = line.split()
     values = {"run": run, "drill": drill}[name].make_context(name, [*words, "all"]).params
-    return ServerChoice.take(values).applied_to(TARGETS[values["target"]].layout if name == "drill" else Layout())
+    return ServerChoice.take(values).applied_to(TARGETS[values["target"]].layout if name == "drill" else GroupSpec())
 
 
 def test_all_three_commands_read_the_same_line_alike():
@@ -24,7 +24,7 @@ def test_all_three_commands_read_the_same_line_alike():
     for command, rest in ((up, []), (run, ["true"]), (drill, ["all"])):
         values = command.make_context("", [*line.split(), "--down-after-ms", "300", *rest]).params
         assert ServerChoice.take(attrs.asdict(ServerChoice()) | values) == expected
-    layout = expected.applied_to(Layout())
+    layout = expected.applied_to(GroupSpec())
     assert attrs.astuple(layout, recurse=False)[1:] == ("trivet", True, True, "p", 7, {"hz": "5"}, False, None, False)
     assert layout.shape.down_after_ms == 300
 

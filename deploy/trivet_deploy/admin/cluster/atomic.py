@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Final
 
 from trivet_deploy.admin.cluster.plan import Move
-from trivet_deploy.admin.cluster.view import Cluster, ClusterView, Export, parse_exports
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterView, Export, parse_exports
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
 from trivet_deploy.model.cluster_nodes import ranges_of
 from trivet_wire.connection import ErrorReply
@@ -22,7 +22,9 @@ class MoveFailed(Exception):
     """Slots have not moved, or not all of them. The cluster may have changed meanwhile."""
 
 
-async def move_slots(cluster: Cluster, view: ClusterView, move: Move, report: Callable[[float], None]) -> None:
+async def move_slots(
+    cluster: ClusterConnections, view: ClusterView, move: Move, report: Callable[[float], None]
+) -> None:
     """Move slots, and report the finished fraction. If cancelled, end the migration. Raises MoveFailed."""
     source = cluster.connection(view.nodes[move.source].address)
     ranges = [bound for limits in ranges_of(move.slots) for bound in limits]
@@ -38,7 +40,9 @@ async def move_slots(cluster: Cluster, view: ClusterView, move: Move, report: Ca
         raise MoveFailed(f"{source.address}: {describe(error)}") from error
 
 
-async def follow(cluster: Cluster, source: ServerConnection, export: Export, report: Callable[[float], None]) -> None:
+async def follow(
+    cluster: ClusterConnections, source: ServerConnection, export: Export, report: Callable[[float], None]
+) -> None:
     """Wait until a migration has succeeded. Raises MoveFailed, or the errors of ServerConnection.call()."""
     has_notified = False
     while export.state != "success":

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Final
 
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import as_dict
@@ -21,7 +21,7 @@ _STATS_REQUEST: Final = ("CLUSTER", "SLOT-STATS", "SLOTSRANGE", 0, SLOT_COUNT - 
 _ENABLED: Final = "cluster-slot-stats-enabled"
 
 
-async def measure(cluster: Cluster, view: ClusterView, by: str, seconds: float) -> list[int]:
+async def measure(cluster: ClusterConnections, view: ClusterView, by: str, seconds: float) -> list[int]:
     """Return the cost of each slot. `load` counts for some seconds. Raises ClusterProblem."""
     if by == SLOTS:
         return [1] * SLOT_COUNT
@@ -61,7 +61,7 @@ async def _memory(server: ServerConnection, slots: Sequence[int], sizes: Sequenc
 
 
 async def _measure_load(
-    cluster: Cluster, servers: Sequence[ServerConnection], costs: list[int], seconds: float
+    cluster: ClusterConnections, servers: Sequence[ServerConnection], costs: list[int], seconds: float
 ) -> None:
     """Add the microseconds that commands took in each slot, during some seconds."""
     enabled: list[ServerConnection] = []

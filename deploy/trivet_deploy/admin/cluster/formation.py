@@ -118,7 +118,7 @@ class Member:
 
 
 @attrs.frozen
-class Layout:
+class Roster:
     """The nodes and sentinels of a cluster. `sentinels` and `proxies` are (name, address) pairs.
 
     Without `is_cluster`, they are one primary and its replicas. `options` are for the connections to all servers.
@@ -142,7 +142,7 @@ class Layout:
         return [member for member in self.members if not member.primary]
 
 
-async def form(layout: Layout, timeout_s: float, notify: Callable[[str], None] = lambda _: None) -> None:
+async def form(layout: Roster, timeout_s: float, notify: Callable[[str], None] = lambda _: None) -> None:
     """Form a cluster of the layout's nodes, or repair it if nodes have lost their data. `notify` gets each repair.
 
     Raises NotReady if a node does not answer or has errors for too long.
@@ -187,7 +187,7 @@ def _check_new(views: Sequence[Sequence[NodeView]]) -> None:
 
 
 async def _form_new(
-    layout: Layout, nodes: Sequence[ServerConnection], present: Sequence[NodeView], steps: "_Steps"
+    layout: Roster, nodes: Sequence[ServerConnection], present: Sequence[NodeView], steps: "_Steps"
 ) -> None:
     by_id = {itself.id: node for node, itself in zip(nodes, present, strict=True)}
     infos = await steps.ask("nodes have told their place", nodes, _ask_server_info)
@@ -231,7 +231,7 @@ async def _introduce(nodes: Sequence[ServerConnection], present: Sequence[NodeVi
 
 
 def _choose_shards(
-    layout: Layout, nodes: Sequence[ServerConnection], present: Sequence[NodeView], infos: Sequence[dict[str, str]]
+    layout: Roster, nodes: Sequence[ServerConnection], present: Sequence[NodeView], infos: Sequence[dict[str, str]]
 ) -> placement.Shards:
     """Return the IDs of the nodes of each shard, the primary first. `infos` has INFO server of each node."""
     ids = {member.name: itself.id for member, itself in zip(layout.members, present, strict=True)}
@@ -253,7 +253,7 @@ def _choose_shards(
     return placement.arranged(shards, places, keeps_primaries=True)
 
 
-async def wait_until_ready(layout: Layout, timeout_s: float) -> None:
+async def wait_until_ready(layout: Roster, timeout_s: float) -> None:
     """Wait until the cluster is ready. Raises NotReady after `timeout_s` seconds without progress."""
     servers = [*((member.name, member.address) for member in layout.members), *layout.sentinels]
     async with server_connections(servers, layout.options, layout.runtime) as asked:
@@ -273,7 +273,7 @@ async def wait_until_ready(layout: Layout, timeout_s: float) -> None:
             await steps.run("proxies reach the primary", [(proxy, _ask_proxy) for proxy in proxies])
 
 
-async def wait_for_voters(layout: Layout, timeout_s: float) -> None:
+async def wait_for_voters(layout: Roster, timeout_s: float) -> None:
     """Wait until a failover would outlast the loss of any one sentinel. Raises NotReady."""
     async with server_connections(layout.sentinels, layout.options, layout.runtime) as sentinels:
         checks = [(sentinel, partial(_ask_voters, len(sentinels))) for sentinel in sentinels]
@@ -289,7 +289,7 @@ async def _ask_proxy(proxy: ServerConnection) -> str:
     return readiness.proxy_problem(await ask_proxy(proxy)) or await _ping(proxy)
 
 
-async def wait_until_answering(layout: Layout, timeout_s: float) -> None:
+async def wait_until_answering(layout: Roster, timeout_s: float) -> None:
     """Wait until all servers accept the login, and have loaded their data. Raises NotReady."""
     servers = [*((member.name, member.address) for member in layout.members), *layout.sentinels]
     async with server_connections(servers, layout.options, layout.runtime) as asked:
@@ -316,7 +316,7 @@ class _Steps:
     """
 
     timeout_s: float
-    layout: Layout
+    layout: Roster
 
     async def run(self, step: str, checks: Sequence[tuple[ServerConnection, _Check]]) -> None:
         """Repeat the checks until all have succeeded. Raises NotReady."""
@@ -393,7 +393,7 @@ class _Steps:
         return [answers[server] for server in servers]
 
 
-def _is_half_introduced(layout: Layout, views: Sequence[Sequence[NodeView]]) -> bool:
+def _is_half_introduced(layout: Roster, views: Sequence[Sequence[NodeView]]) -> bool:
     """Return whether the forming was interrupted while a primary did not know all others. Gossip may never tell it."""
     owners = [view for view in views if own_view(view).slots]
     ids = {own_view(view).id for view in owners}
@@ -456,14 +456,14 @@ async def _meet_again(addresses: Sequence[Address], moved: NodeView, node: Serve
 
 
 async def _repair(
-    layout: Layout, entry: Address, present: Mapping[Address, NodeView], timeout_s: float, notify: Callable[[str], None]
+    layout: Roster, entry: Address, present: Mapping[Address, NodeView], timeout_s: float, notify: Callable[[str], None]
 ) -> None:
     """Take nodes back that have lost their data. Raises NotReady if that is impossible."""
     # A new cluster does not need these modules, and should start fast.
     from trivet_deploy.admin.cluster.replacement import take_back  # noqa: PLC0415
-    from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem  # noqa: PLC0415
+    from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem  # noqa: PLC0415
 
-    cluster = Cluster(entry, layout.options, notify, layout.runtime)
+    cluster = ClusterConnections(entry, layout.options, notify, layout.runtime)
     cluster.meter = layout.progress.meter
     try:
         with unwrap_group(ClusterProblem):
@@ -531,7 +531,7 @@ async def _replicate(primary_id: str, node: ServerConnection) -> str:
     return ""
 
 
-async def _ask_node(layout: Layout, node: ServerConnection) -> str:
+async def _ask_node(layout: Roster, node: ServerConnection) -> str:
     sample, count = await ask_node(node, "replication"), len(layout.members)
     if layout.is_cluster:
         return readiness.node_problem(sample, members=count)

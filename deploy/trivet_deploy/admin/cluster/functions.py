@@ -2,13 +2,13 @@
 
 from collections.abc import Mapping
 
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import as_dict
 
 
-async def ask_libraries(cluster: Cluster, address: Address) -> dict[str, bytes]:
+async def ask_libraries(cluster: ClusterConnections, address: Address) -> dict[str, bytes]:
     """Return the code of a node's libraries by name. If the node refuses, tell the user, and return none."""
     try:
         reply = await cluster.connection(address).call("FUNCTION", "LIST", "WITHCODE")
@@ -18,7 +18,7 @@ async def ask_libraries(cluster: Cluster, address: Address) -> dict[str, bytes]:
     return {each[b"library_name"].decode(): each[b"library_code"] for each in map(as_dict, reply)}
 
 
-async def load(cluster: Cluster, address: Address, libraries: Mapping[str, bytes]) -> None:
+async def load(cluster: ClusterConnections, address: Address, libraries: Mapping[str, bytes]) -> None:
     """Load libraries that a primary lacks. Raises ClusterProblem if one conflicts with its own, or ErrorReply."""
     for name, code in libraries.items():
         try:
@@ -29,7 +29,7 @@ async def load(cluster: Cluster, address: Address, libraries: Mapping[str, bytes
             raise ClusterProblem(f"{address} cannot load the library {name}: {error}") from error
 
 
-async def copy_missing(cluster: Cluster, source: Address, target: Address) -> None:
+async def copy_missing(cluster: ClusterConnections, source: Address, target: Address) -> None:
     """Give the target of a move the source's libraries. It keeps its own versions. Raises as load() does."""
     needed = await ask_libraries(cluster, source)
     present = await ask_libraries(cluster, target) if needed else {}

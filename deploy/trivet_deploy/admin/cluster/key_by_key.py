@@ -9,7 +9,7 @@ from typing import Final
 
 from trivet_deploy.admin.cluster.atomic import MoveFailed
 from trivet_deploy.admin.cluster.plan import Move
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_node, internal_address
 from trivet_wire.addresses import Address, can_pass_on
@@ -22,7 +22,9 @@ _JOIN_TIMEOUT_S: Final = 10.0
 _POLL_INTERVAL_S: Final = 0.1
 
 
-async def move_slots(cluster: Cluster, view: ClusterView, move: Move, report: Callable[[float], None]) -> None:
+async def move_slots(
+    cluster: ClusterConnections, view: ClusterView, move: Move, report: Callable[[float], None]
+) -> None:
     """Move slots, and report the finished fraction. Raises MoveFailed."""
     source, target = (cluster.connection(view.nodes[node].address) for node in (move.source, move.target))
     done = 0
@@ -50,7 +52,7 @@ async def move_slots(cluster: Cluster, view: ClusterView, move: Move, report: Ca
         raise MoveFailed(describe(error)) from error
 
 
-async def _wait_until_serving(cluster: Cluster, target: ServerConnection) -> None:
+async def _wait_until_serving(cluster: ClusterConnections, target: ServerConnection) -> None:
     """A redis-server refuses keys for up to five seconds after it has joined, also those of redirected clients.
 
     If it stays down for another reason, the move reports its error.
@@ -93,7 +95,7 @@ async def _move_keys(
         await _call_all(source, [[*migrate, *found[slot]] for slot in left], database)
 
 
-def _migrate_request(cluster: Cluster, address: Address, database: int) -> list[Argument]:
+def _migrate_request(cluster: ClusterConnections, address: Address, database: int) -> list[Argument]:
     options, timeout_ms = cluster.options, cluster.migrate_timeout_ms
     credentials: list[Argument] = []
     if options.password is not None:
@@ -116,7 +118,7 @@ async def _database_count(server: ServerConnection) -> int:
     return int(next(iter(setting.values()), 1))
 
 
-async def find_half_moves(cluster: Cluster, view: ClusterView) -> list[Move]:
+async def find_half_moves(cluster: ClusterConnections, view: ClusterView) -> list[Move]:
     """Return the moves that were interrupted, with the target "" if no key has moved. Raises ClusterProblem."""
     slots = sorted(view.open_slots)
     targets = {slot: _asked_targets(view, slot) for slot in slots}
@@ -143,7 +145,7 @@ def _asked_targets(view: ClusterView, slot: int) -> set[str]:
     return {node.id for node in view.primaries if node.id == target and target != view.owners[slot]}
 
 
-async def finish_half_move(cluster: Cluster, view: ClusterView, move: Move) -> None:
+async def finish_half_move(cluster: ClusterConnections, view: ClusterView, move: Move) -> None:
     """Move the rest of the keys, or end the move if there is no target. Raises MoveFailed."""
     if move.target:
         await move_slots(cluster, view, move, lambda _: None)

@@ -24,7 +24,7 @@ from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.rebalancing import Progress
 from trivet_deploy.admin.cluster.sentinels import FindSentinels, wait_until_dropped, wait_until_watched
 from trivet_deploy.admin.cluster.view import (
-    Cluster,
+    ClusterConnections,
     ClusterProblem,
     ClusterView,
     connection_problem,
@@ -99,7 +99,7 @@ def give_up_shard(entry: Address, name: str, heirs: Sequence[Address], find_sent
     The first of the `heirs` gets the slots, and the others become its replicas. Without any, the primaries share them.
     """
 
-    async def propose(cluster: Cluster) -> Proposal:
+    async def propose(cluster: ClusterConnections) -> Proposal:
         survey, lost = await _find_lost(cluster, name, heirs)
         view = survey.without(lost)
         new = await _find_heirs(cluster, view, heirs)
@@ -114,7 +114,7 @@ def give_up_shard(entry: Address, name: str, heirs: Sequence[Address], find_sent
         after = [f"{node.address} becomes a replica of {new[0].address}" for node in new[1:]]
         return Proposal(view, SLOTS, [1] * SLOT_COUNT, moves, before=steps, after=[*after, _IF_IT_RETURNS])
 
-    async def run(cluster: Cluster, _costs: Sequence[int], progress: Progress) -> None:
+    async def run(cluster: ClusterConnections, _costs: Sequence[int], progress: Progress) -> None:
         # A node can have returned while the user has read the plan.
         survey, lost = await _find_lost(cluster, name, heirs)
         view = survey.without(lost)
@@ -142,7 +142,7 @@ def _label(node: NodeView) -> str:
     return f"{node.id[:8]} at {node.address}" if node.address.port else node.id[:8]
 
 
-async def _survey(cluster: Cluster) -> _Survey:
+async def _survey(cluster: ClusterConnections) -> _Survey:
     """Ask each node that any node knows. Raises ClusterProblem if the entry does not answer."""
     survey = _Survey()
     try:
@@ -176,7 +176,9 @@ async def _survey(cluster: Cluster) -> _Survey:
     return survey
 
 
-async def _find_lost(cluster: Cluster, name: str, heirs: Sequence[Address]) -> tuple[_Survey, list[NodeView]]:
+async def _find_lost(
+    cluster: ClusterConnections, name: str, heirs: Sequence[Address]
+) -> tuple[_Survey, list[NodeView]]:
     """Return the nodes of the lost shard; none if an earlier call has removed them. Raises ClusterProblem."""
     survey = _Survey()
     lost: list[NodeView] = []
@@ -235,7 +237,7 @@ def _check_silent(survey: _Survey, shard: Sequence[NodeView]) -> None:
         )
 
 
-async def _find_heirs(cluster: Cluster, view: ClusterView, addresses: Sequence[Address]) -> list[NodeView]:
+async def _find_heirs(cluster: ClusterConnections, view: ClusterView, addresses: Sequence[Address]) -> list[NodeView]:
     """Return the nodes at these addresses. Raises ClusterProblem if one is needed elsewhere."""
     heirs: list[NodeView] = []
     for address in addresses:
@@ -248,7 +250,7 @@ async def _find_heirs(cluster: Cluster, view: ClusterView, addresses: Sequence[A
     return heirs
 
 
-async def _share_out(cluster: Cluster, view: ClusterView, heirs: Sequence[NodeView]) -> list[Move]:
+async def _share_out(cluster: ClusterConnections, view: ClusterView, heirs: Sequence[NodeView]) -> list[Move]:
     """Return who takes the lost slots. A primary that has got keys of a slot in an unfinished move takes that slot."""
     left = [slot for slot, owner in enumerate(view.owners) if owner == _LOST]
     shares: dict[str, list[int]] = {}
@@ -264,7 +266,9 @@ async def _share_out(cluster: Cluster, view: ClusterView, heirs: Sequence[NodeVi
     return [Move(_LOST, node_id, tuple(sorted(slots))) for node_id, slots in shares.items() if slots]
 
 
-async def _forget(cluster: Cluster, lost: Sequence[NodeView], view: ClusterView, absent: Sequence[NodeView]) -> None:
+async def _forget(
+    cluster: ClusterConnections, lost: Sequence[NodeView], view: ClusterView, absent: Sequence[NodeView]
+) -> None:
     """Let the nodes of `view` forget the lost ones. A source holds the slots that it has offered to them until then."""
     # An interruption must leave the owner of the slots known.
     for node in sorted(lost, key=lambda node: bool(node.slots)):
@@ -280,13 +284,13 @@ async def _forget(cluster: Cluster, lost: Sequence[NodeView], view: ClusterView,
 
 
 async def _join(
-    cluster: Cluster, view: ClusterView, node: NodeView, absent: Sequence[NodeView], primary_id: str = ""
+    cluster: ClusterConnections, view: ClusterView, node: NodeView, absent: Sequence[NodeView], primary_id: str = ""
 ) -> None:
     await preparation.provide(cluster, await preparation.find_needs(cluster, view, node.address, primary_id))
     await membership.join(cluster, view, node.address, node.id, [each.id for each in absent])
 
 
-async def _take(cluster: Cluster, view: ClusterView, move: Move) -> None:
+async def _take(cluster: ClusterConnections, view: ClusterView, move: Move) -> None:
     target = view.nodes[move.target]
     await functions.copy_missing(cluster, next(node.address for node in view.primaries if node.slots), target.address)
     server = cluster.connection(target.address)
@@ -295,7 +299,7 @@ async def _take(cluster: Cluster, view: ClusterView, move: Move) -> None:
     await server.call("CLUSTER", "ADDSLOTSRANGE", *(bound for limits in ranges_of(move.slots) for bound in limits))
 
 
-async def _wait_until_served(cluster: Cluster, view: ClusterView, *, is_whole: bool) -> None:
+async def _wait_until_served(cluster: ClusterConnections, view: ClusterView, *, is_whole: bool) -> None:
     """Wait until all nodes of `view` know the new owners. Only if the cluster `is_whole` can they serve keys."""
     slots = {slot for slot, owner in enumerate(view.owners) if owner == _LOST}
 
@@ -316,7 +320,11 @@ async def _wait_until_served(cluster: Cluster, view: ClusterView, *, is_whole: b
 
 
 async def _wait_for_sentinels(
-    cluster: Cluster, find: FindSentinels, view: ClusterView, shard_ids: Sequence[str], heirs: Sequence[Address]
+    cluster: ClusterConnections,
+    find: FindSentinels,
+    view: ClusterView,
+    shard_ids: Sequence[str],
+    heirs: Sequence[Address],
 ) -> None:
     """Wait until the sentinels have dropped the lost shard, and watch its heirs."""
     try:

@@ -7,7 +7,13 @@ from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster import placement
 from trivet_deploy.admin.cluster.rebalancing import SETTLE_TIMEOUT_S, Progress
 from trivet_deploy.admin.cluster.transfers import Advances, ask_transfer
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView, connection_problem, wait_until_none
+from trivet_deploy.admin.cluster.view import (
+    ClusterConnections,
+    ClusterProblem,
+    ClusterView,
+    connection_problem,
+    wait_until_none,
+)
 from trivet_deploy.admin.queries.connection import UNREACHABLE
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_info, ask_places, meeting_addresses
 from trivet_deploy.model import readiness
@@ -20,7 +26,7 @@ from trivet_wire.reply_parsing import info_fields
 _POLL_INTERVAL_S: Final = 0.1
 
 
-async def find_candidate(cluster: Cluster, view: ClusterView, address: Address) -> NodeView:
+async def find_candidate(cluster: ClusterConnections, view: ClusterView, address: Address) -> NodeView:
     """Return a node that is empty and alone, or a member already. Raises ClusterProblem for others."""
     server = cluster.connection(address)
     try:
@@ -44,7 +50,7 @@ async def find_candidate(cluster: Cluster, view: ClusterView, address: Address) 
 
 
 async def join(
-    cluster: Cluster, view: ClusterView, address: Address, node_id: str, absent: Collection[str] = ()
+    cluster: ClusterConnections, view: ClusterView, address: Address, node_id: str, absent: Collection[str] = ()
 ) -> None:
     """Introduce a node to the cluster, and wait until all but the `absent` ones know it. Raises ClusterProblem."""
     server = cluster.connection(address)
@@ -84,7 +90,7 @@ async def join(
     await wait_until_none(missing, runtime=cluster.runtime)
 
 
-async def replicate(cluster: Cluster, address: Address, primary_id: str) -> None:
+async def replicate(cluster: ClusterConnections, address: Address, primary_id: str) -> None:
     """Make a node a replica, and wait until it has the data and may take over. Raises ClusterProblem."""
     server = cluster.connection(address)
     advances, advanced_at_s = Advances(), cluster.runtime.now_s()
@@ -118,21 +124,21 @@ async def replicate(cluster: Cluster, address: Address, primary_id: str) -> None
         await wait_until_none(missing, runtime=cluster.runtime, advanced_at_s=lambda: advanced_at_s)
 
 
-async def places_with(cluster: Cluster, view: ClusterView, address: Address) -> dict[str, Place]:
+async def places_with(cluster: ClusterConnections, view: ClusterView, address: Address) -> dict[str, Place]:
     """Return the places of all members and of the node at `address`, which need not have joined, by their IDs."""
     of_members = await ask_places(cluster.connection(view.primaries[0].address))
     return await ask_places(cluster.connection(address)) | of_members
 
 
 async def choose_primary(
-    cluster: Cluster, view: ClusterView, address: Address, node_id: str, gone: Collection[str] = ()
+    cluster: ClusterConnections, view: ClusterView, address: Address, node_id: str, gone: Collection[str] = ()
 ) -> str:
     """Return the ID of the primary that the node at `address` should copy. The replicas in `gone` do not count."""
     shards = [[primary, *(each for each in replicas if each not in gone)] for primary, *replicas in view.shards]
     return placement.primary_for(shards, await places_with(cluster, view, address), node_id)
 
 
-async def find_member(cluster: Cluster, view: ClusterView, name: str) -> NodeView:
+async def find_member(cluster: ClusterConnections, view: ClusterView, name: str) -> NodeView:
     """Return the node with an address or an ID, also if only the node itself still knows that it is a member."""
     try:
         return view.find(name)
@@ -146,7 +152,7 @@ async def find_member(cluster: Cluster, view: ClusterView, name: str) -> NodeVie
     return own_view(nodes)
 
 
-async def leave(cluster: Cluster, leaver: NodeView, progress: Progress) -> None:
+async def leave(cluster: ClusterConnections, leaver: NodeView, progress: Progress) -> None:
     """Remove a node without slots from the cluster: give its replicas away, forget it, and reset it."""
     view = await cluster.settled_view(SETTLE_TIMEOUT_S)
     if leaver.id in view.owners:
@@ -175,7 +181,9 @@ async def leave(cluster: Cluster, leaver: NodeView, progress: Progress) -> None:
         progress.note(f"{leaver.name} has failed, so it is not reset. If it returns, empty it by CLUSTER RESET HARD")
 
 
-async def forget(cluster: Cluster, node_id: str, others: Sequence[NodeView], note: Callable[[str], None]) -> None:
+async def forget(
+    cluster: ClusterConnections, node_id: str, others: Sequence[NodeView], note: Callable[[str], None]
+) -> None:
     """Let the other nodes forget a node. Raises ClusterProblem."""
     for node in others:
         if node.flags & {"noaddr", "handshake"}:
@@ -190,7 +198,9 @@ async def forget(cluster: Cluster, node_id: str, others: Sequence[NodeView], not
                 raise ClusterProblem(f"{node.address}: {reply}")
 
 
-async def _give_replicas_away(cluster: Cluster, view: ClusterView, leaver: NodeView, progress: Progress) -> None:
+async def _give_replicas_away(
+    cluster: ClusterConnections, view: ClusterView, leaver: NodeView, progress: Progress
+) -> None:
     """Assign the node's replicas to the primaries that have fewest."""
     shards = {shard[0]: shard for shard in view.shards if shard[0] != leaver.id}
     for replica in view.nodes.values():

@@ -13,7 +13,7 @@ from trivet_deploy.admin.cluster.operation import PLAN_TIMEOUT_S, Metric, Operat
 from trivet_deploy.admin.cluster.plan import Move, plan_drain, plan_rebalancing
 from trivet_deploy.admin.cluster.rebalancing import Progress, carry_out, require_receiver, shard_of
 from trivet_deploy.admin.cluster.sentinels import FindSentinels, wait_until_watched
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
 from trivet_deploy.model.cluster_nodes import NodeView
 from trivet_wire.addresses import Address
@@ -35,7 +35,7 @@ def add_node(
     def plan(shard: Sequence[str], view: ClusterView, costs: Sequence[int]) -> list[Move]:
         return plan_rebalancing(view.owners, costs, weights_of(view, {}), [require_receiver(view, shard)])
 
-    async def survey(cluster: Cluster) -> tuple[ClusterView, NodeView, str]:
+    async def survey(cluster: ClusterConnections) -> tuple[ClusterView, NodeView, str]:
         cluster.newcomer = address
         view = await cluster.settled_view(PLAN_TIMEOUT_S)
         primary_id = "" if replica_of is None else view.primary_of(view.find(replica_of).id)
@@ -46,7 +46,7 @@ def add_node(
             primary_id = node.primary_id or await membership.choose_primary(cluster, view, address, node.id)
         return view, node, primary_id
 
-    async def propose(cluster: Cluster) -> Proposal:
+    async def propose(cluster: ClusterConnections) -> Proposal:
         view, node, primary_id = await survey(cluster)
         steps = await _joining_steps(cluster, view, node, primary_id)
         if primary_id:
@@ -56,7 +56,7 @@ def add_node(
         proposal = await propose_moves(cluster, metric, view, partial(plan, shard_of(view, node.id)))
         return attrs.evolve(proposal, before=steps)
 
-    async def run(cluster: Cluster, costs: Sequence[int], progress: Progress) -> None:
+    async def run(cluster: ClusterConnections, costs: Sequence[int], progress: Progress) -> None:
         view, node, primary_id = await survey(cluster)
         await _join(cluster, view, node, primary_id)
         if not primary_id:
@@ -70,20 +70,20 @@ def add_node(
 def replace_node(entry: Address, node: str, address: Address, find_sentinels: FindSentinels) -> Operation:
     """Let the empty node at `address` take the place of `node`, which is an address or an ID."""
 
-    async def survey(cluster: Cluster) -> tuple[ClusterView, NodeView, NodeView, str]:
+    async def survey(cluster: ClusterConnections) -> tuple[ClusterView, NodeView, NodeView, str]:
         cluster.newcomer = address
         view = await cluster.settled_view(PLAN_TIMEOUT_S)
         leaver = await membership.find_member(cluster, view, node)
         successor = await _find_new(cluster, view, address)
         return view, leaver, successor, await _primary_for(cluster, view, leaver, successor)
 
-    async def propose(cluster: Cluster) -> Proposal:
+    async def propose(cluster: ClusterConnections) -> Proposal:
         view, leaver, successor, primary_id = await survey(cluster)
         steps = [] if primary_id == successor.id else await _joining_steps(cluster, view, successor, primary_id)
         await _warn_if_together(cluster, view, successor, primary_id, leaver.id)
         return _without_moves(view, steps + _leaving_steps(leaver, successor))
 
-    async def run(cluster: Cluster, _costs: Sequence[int], progress: Progress) -> None:
+    async def run(cluster: ClusterConnections, _costs: Sequence[int], progress: Progress) -> None:
         view, leaver, successor, primary_id = await survey(cluster)
         if primary_id != successor.id:
             await _join(cluster, view, successor, primary_id)
@@ -113,12 +113,12 @@ def remove_node(entry: Address, node: str, metric: Metric, find_sentinels: FindS
         is_due = drains and node_id in view.owners
         return plan_drain(view.owners, costs, weights_of(view, {node_id: 0})) if is_due else []
 
-    async def survey(cluster: Cluster) -> tuple[ClusterView, NodeView]:
+    async def survey(cluster: ClusterConnections) -> tuple[ClusterView, NodeView]:
         view = await cluster.settled_view(PLAN_TIMEOUT_S)
         leaver = await membership.find_member(cluster, view, node)
         return view, leaver
 
-    async def propose(cluster: Cluster) -> Proposal:
+    async def propose(cluster: ClusterConnections) -> Proposal:
         nonlocal drains
         view, leaver = await survey(cluster)
         drains = not leaver.is_replica
@@ -133,7 +133,7 @@ def remove_node(entry: Address, node: str, metric: Metric, find_sentinels: FindS
             cluster.warn(f"{rest[0].address} will have no replica")
         return attrs.evolve(proposal, after=steps)
 
-    async def run(cluster: Cluster, costs: Sequence[int], progress: Progress) -> None:
+    async def run(cluster: ClusterConnections, costs: Sequence[int], progress: Progress) -> None:
         view, leaver = await survey(cluster)
         await carry_out(cluster, lambda view: plan(leaver.id, view, costs), progress)
         if leaver.primary_id in view.owners:
@@ -144,11 +144,11 @@ def remove_node(entry: Address, node: str, metric: Metric, find_sentinels: FindS
     return Operation(entry, propose, run)
 
 
-async def _find_new(cluster: Cluster, view: ClusterView, address: Address) -> NodeView:
+async def _find_new(cluster: ClusterConnections, view: ClusterView, address: Address) -> NodeView:
     return attrs.evolve(await membership.find_candidate(cluster, view, address), address=address)
 
 
-async def _primary_for(cluster: Cluster, view: ClusterView, leaver: NodeView, successor: NodeView) -> str:
+async def _primary_for(cluster: ClusterConnections, view: ClusterView, leaver: NodeView, successor: NodeView) -> str:
     """Return the ID of the primary in whose shard the successor replaces the leaver. Raises ClusterProblem."""
     if successor.id == leaver.id:
         raise ClusterProblem(f"{leaver.name} cannot replace itself. Start an empty node")
@@ -160,7 +160,7 @@ async def _primary_for(cluster: Cluster, view: ClusterView, leaver: NodeView, su
     return primary.id
 
 
-async def _joining_steps(cluster: Cluster, view: ClusterView, node: NodeView, primary_id: str) -> list[str]:
+async def _joining_steps(cluster: ClusterConnections, view: ClusterView, node: NodeView, primary_id: str) -> list[str]:
     """Return sentences about what _join() would do. Raises ClusterProblem if the node does not fit."""
     address = node.address
     if primary_id and node.slots:
@@ -174,7 +174,7 @@ async def _joining_steps(cluster: Cluster, view: ClusterView, node: NodeView, pr
 
 
 async def _warn_if_together(
-    cluster: Cluster, view: ClusterView, node: NodeView, primary_id: str, leaver_id: str = ""
+    cluster: ClusterConnections, view: ClusterView, node: NodeView, primary_id: str, leaver_id: str = ""
 ) -> None:
     """Warn if one host or zone will have all copies of the shard that `node` joins."""
     members = next((shard for shard in view.shards if shard[0] == primary_id), [])
@@ -184,7 +184,7 @@ async def _warn_if_together(
         cluster.warn(f"all copies of {view.name(primary_id)} will be {place}. `trivet form --spread` can separate them")
 
 
-async def _join(cluster: Cluster, view: ClusterView, node: NodeView, primary_id: str) -> None:
+async def _join(cluster: ClusterConnections, view: ClusterView, node: NodeView, primary_id: str) -> None:
     """Prepare a node and join it: as a replica of `primary_id`, or else as a primary without slots."""
     needs = await preparation.find_needs(cluster, view, node.address, primary_id or node.primary_id)
     await preparation.provide(cluster, needs)
@@ -204,7 +204,7 @@ def _without_moves(view: ClusterView, steps: list[str]) -> Proposal:
 
 
 async def _wait_for_sentinels(
-    cluster: Cluster, find_sentinels: FindSentinels, view: ClusterView, node: NodeView
+    cluster: ClusterConnections, find_sentinels: FindSentinels, view: ClusterView, node: NodeView
 ) -> None:
     """Wait until the sentinels of the nodes in `view` also watch `node`."""
     try:

@@ -9,7 +9,7 @@ from trivet_deploy.admin.cluster.costs import SLOTS, measure
 from trivet_deploy.admin.cluster.display import Proposal
 from trivet_deploy.admin.cluster.plan import THRESHOLD, Move, plan_rebalancing
 from trivet_deploy.admin.cluster.rebalancing import Progress, carry_out, finish_in_view, shard_of, unfinished_moves
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
 from trivet_wire.addresses import Address
 
 # How long to wait for a cluster that is changing, before there is a plan.
@@ -29,8 +29,8 @@ class Operation:
     """A command: `propose` makes its plan without changes, `run` carries it out."""
 
     entry: Address
-    propose: Callable[[Cluster], Awaitable[Proposal]]
-    run: Callable[[Cluster, Sequence[int], Progress], Awaitable[None]]
+    propose: Callable[[ClusterConnections], Awaitable[Proposal]]
+    run: Callable[[ClusterConnections, Sequence[int], Progress], Awaitable[None]]
 
 
 def rebalance(entry: Address, metric: Metric, weights: Sequence[str] = (), threshold: float = THRESHOLD) -> Operation:
@@ -41,21 +41,21 @@ def rebalance(entry: Address, metric: Metric, weights: Sequence[str] = (), thres
     def plan(view: ClusterView, costs: Sequence[int]) -> list[Move]:
         return plan_rebalancing(view.owners, costs, weights_of(view, given), threshold=threshold)
 
-    async def propose(cluster: Cluster) -> Proposal:
+    async def propose(cluster: ClusterConnections) -> Proposal:
         view = await cluster.settled_view(PLAN_TIMEOUT_S)
         given.update(_parse_weights(view, weights))
         proposal = await propose_moves(cluster, metric, view, plan)
         new_shards.extend(shard_of(view, move.target) for move in proposal.moves if move.target not in view.owners)
         return proposal
 
-    async def run(cluster: Cluster, costs: Sequence[int], progress: Progress) -> None:
+    async def run(cluster: ClusterConnections, costs: Sequence[int], progress: Progress) -> None:
         await carry_out(cluster, lambda view: plan(view, costs), progress, new_shards)
 
     return Operation(entry, propose, run)
 
 
 async def propose_moves(
-    cluster: Cluster,
+    cluster: ClusterConnections,
     metric: Metric,
     view: ClusterView,
     plan: Callable[[ClusterView, Sequence[int]], list[Move]],

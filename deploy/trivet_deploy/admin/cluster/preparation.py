@@ -16,7 +16,7 @@ from typing import Final
 from attrs import field, frozen
 
 from trivet_deploy.admin.cluster import functions
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
 from trivet_node.config.settings import SETTINGS
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
@@ -74,7 +74,7 @@ class Needs:
         return [f"{self.address} gets the {kind} {', '.join(names)}" for kind, names in lists.items() if names]
 
 
-async def find_needs(cluster: Cluster, view: ClusterView, address: Address, primary_id: str = "") -> Needs:
+async def find_needs(cluster: ClusterConnections, view: ClusterView, address: Address, primary_id: str = "") -> Needs:
     """Return what a node lacks to be a replica of `primary_id`, or else a primary. Raises ClusterProblem."""
     owners = [node.address for node in view.primaries if node.slots]
     others = [owner for owner in owners if owner != address] or owners
@@ -97,14 +97,14 @@ async def find_needs(cluster: Cluster, view: ClusterView, address: Address, prim
     return Needs(address, member.address, settings, users, libraries)
 
 
-async def find_users_and_settings(cluster: Cluster, address: Address, member_address: Address) -> Needs:
+async def find_users_and_settings(cluster: ClusterConnections, address: Address, member_address: Address) -> Needs:
     """Return what a node lacks that has joined by itself, as nodes do outside a cluster."""
     member, new = await _ask(cluster, member_address), await _ask(cluster, address)
     settings, users = _missing_settings(cluster, member, new), _missing_users(cluster, member, new)
     return Needs(address, member_address, settings, users, {})
 
 
-async def provide(cluster: Cluster, needs: Needs) -> None:
+async def provide(cluster: ClusterConnections, needs: Needs) -> None:
     """Give a node what it lacks, and let it save that. Raises ClusterProblem, and as ServerConnection.call() does."""
     server = cluster.connection(needs.address)
     await functions.load(cluster, needs.address, needs.libraries)
@@ -117,7 +117,7 @@ async def provide(cluster: Cluster, needs: Needs) -> None:
         await _check_login(cluster, await _ask(cluster, needs.member), needs.address)
 
 
-async def _save(cluster: Cluster, needs: Needs) -> None:
+async def _save(cluster: ClusterConnections, needs: Needs) -> None:
     server = cluster.connection(needs.address)
     has_acl_file = any(as_dict(await server.call("CONFIG", "GET", "aclfile")).values())
     requests = [("ACL", "SAVE")] if needs.users and has_acl_file else []
@@ -129,7 +129,7 @@ async def _save(cluster: Cluster, needs: Needs) -> None:
             cluster.warn(f"{needs.address} cannot save the copied settings and users: {reply}. {advice}")
 
 
-async def _ask(cluster: Cluster, address: Address) -> _Node:
+async def _ask(cluster: ClusterConnections, address: Address) -> _Node:
     server = cluster.connection(address)
     settings = {name.decode(): value for name, value in as_dict(await server.call("CONFIG", "GET", "*")).items()}
     # This is the default of releases before 0.5, which have no receipts. A copy of it would outlast their upgrade.
@@ -175,7 +175,7 @@ def _check_bus_secret(member: _Node, new: _Node) -> None:
         raise ClusterProblem(f"the version of {new.address} has no cluster-secret. Upgrade it first")
 
 
-async def _check_memory(cluster: Cluster, primary: _Node, new: _Node) -> None:
+async def _check_memory(cluster: ClusterConnections, primary: _Node, new: _Node) -> None:
     """Refuse a replica that would evict keys or refuse writes as soon as it takes over."""
     used = int(info_fields(await cluster.connection(primary.address).call("INFO", "memory"))["used_memory"])
     limit = int(new.get("maxmemory"))
@@ -183,7 +183,7 @@ async def _check_memory(cluster: Cluster, primary: _Node, new: _Node) -> None:
         raise ClusterProblem(f"{primary.address} uses {used} bytes. Raise the maxmemory of {new.address}, now {limit}")
 
 
-async def _check_login(cluster: Cluster, node: _Node, target: Address) -> None:
+async def _check_login(cluster: ClusterConnections, node: _Node, target: Address) -> None:
     """Log in at `target` as `node` will do, to send slots or to replicate. Raises ClusterProblem if that fails.
 
     Nodes send AUTH with only a password, which a node without one refuses. The login of trivet_client would succeed.
@@ -195,7 +195,7 @@ async def _check_login(cluster: Cluster, node: _Node, target: Address) -> None:
         raise ClusterProblem(f"{node.address} cannot log in at {target}: {str(reply).rstrip('.')}. {_SAME_PASSWORD}")
 
 
-def _missing_settings(cluster: Cluster, member: _Node, new: _Node) -> dict[str, bytes]:
+def _missing_settings(cluster: ClusterConnections, member: _Node, new: _Node) -> dict[str, bytes]:
     missing: dict[str, bytes] = {}
     # A node's own password does not fit the member's masteruser.
     for name in (*(_BUS_SECRETS if new.get("masterauth") else _SECRETS), *_SHARED):
@@ -208,7 +208,7 @@ def _missing_settings(cluster: Cluster, member: _Node, new: _Node) -> dict[str, 
     return missing
 
 
-def _missing_users(cluster: Cluster, member: _Node, new: _Node) -> dict[bytes, list[bytes]]:
+def _missing_users(cluster: ClusterConnections, member: _Node, new: _Node) -> dict[bytes, list[bytes]]:
     if not (member.users and new.users):
         return {}
     for name in sorted(new.users.keys() - member.users.keys()):
@@ -216,7 +216,7 @@ def _missing_users(cluster: Cluster, member: _Node, new: _Node) -> dict[bytes, l
     return {name: rules for name, rules in member.users.items() if rules != new.users.get(name)}
 
 
-async def _missing_libraries(cluster: Cluster, owners: list[Address], address: Address) -> dict[str, bytes]:
+async def _missing_libraries(cluster: ClusterConnections, owners: list[Address], address: Address) -> dict[str, bytes]:
     present = await functions.ask_libraries(cluster, address)
     found = {name: (address, code) for name, code in present.items()}
     for owner in owners:

@@ -9,7 +9,7 @@ from typing import Final, Protocol
 from trivet_deploy.admin.cluster import atomic, functions, key_by_key
 from trivet_deploy.admin.cluster.atomic import MoveFailed
 from trivet_deploy.admin.cluster.plan import Move
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
 from trivet_deploy.model.cluster_nodes import slots_text
 from trivet_wire.connection import ErrorReply
@@ -41,7 +41,7 @@ class Progress(Protocol):
         """Tell the user about an event."""
 
 
-async def unfinished_moves(cluster: Cluster, view: ClusterView) -> list[Move]:
+async def unfinished_moves(cluster: ClusterConnections, view: ClusterView) -> list[Move]:
     """Return the moves that have begun already. Their target is "" if they will be undone. Raises ClusterProblem."""
     exports = [Move(export.source, export.target, export.slots) for export in view.exports]
     return exports + await key_by_key.find_half_moves(cluster, view)
@@ -75,7 +75,7 @@ def require_receiver(view: ClusterView, shard: Sequence[str]) -> str:
 
 
 async def carry_out(
-    cluster: Cluster, make_plan: Planner, progress: Progress, new_shards: Sequence[Sequence[str]] = ()
+    cluster: ClusterConnections, make_plan: Planner, progress: Progress, new_shards: Sequence[Sequence[str]] = ()
 ) -> None:
     """Move slots until the plan for the present state is empty. Raises ClusterProblem.
 
@@ -104,7 +104,7 @@ async def carry_out(
             await cluster.runtime.sleep(_PAUSE_S)
 
 
-async def _finish_earlier_moves(cluster: Cluster, view: ClusterView, progress: Progress) -> bool:
+async def _finish_earlier_moves(cluster: ClusterConnections, view: ClusterView, progress: Progress) -> bool:
     """Finish what an earlier call has left. Return whether there was anything."""
     for export in view.exports:
         progress.note(f"waiting until slots {slots_text(export.slots)} have moved to {view.name(export.target)}")
@@ -123,7 +123,7 @@ def _steps(moves: Sequence[Move]) -> Iterator[Move]:
             yield Move(move.source, move.target, move.slots[first : first + _SLOTS_IN_STEP])
 
 
-async def _run_step(cluster: Cluster, view: ClusterView, step: Move, progress: Progress) -> None:
+async def _run_step(cluster: ClusterConnections, view: ClusterView, step: Move, progress: Progress) -> None:
     await functions.copy_missing(cluster, view.nodes[step.source].address, view.nodes[step.target].address)
     move_slots = atomic.move_slots if view.is_atomic else key_by_key.move_slots
     await move_slots(cluster, view, step, lambda fraction: progress.advance(fraction * len(step.slots)))

@@ -17,7 +17,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.admin.cluster import membership, preparation
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem
 from trivet_deploy.admin.queries.connection import UNREACHABLE
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
@@ -91,7 +91,7 @@ def former_nodes(nodes: Sequence[NodeView], present_ids: Set[str], addresses: Se
 
 
 async def take_back(
-    cluster: Cluster, present: Mapping[Address, NodeView], wanted: Set[Address], timeout_s: float
+    cluster: ClusterConnections, present: Mapping[Address, NodeView], wanted: Set[Address], timeout_s: float
 ) -> None:
     """Let the nodes at the `wanted` addresses be members, and forget the predecessors of all `present` ones.
 
@@ -145,7 +145,7 @@ def _are_all_emptied(nodes: Sequence[NodeView], present: Mapping[Address, NodeVi
     return len(missing) <= len(empty)
 
 
-async def _replace(cluster: Cluster, former: NodeView, empty: Sequence[Address], *, is_emptied: bool) -> str:
+async def _replace(cluster: ClusterConnections, former: NodeView, empty: Sequence[Address], *, is_emptied: bool) -> str:
     """Let a replica take over, unless a failover does that. Return what the slots still wait for.
 
     `empty` are the nodes that have lost their files. An old copy takes over only if `former` certainly `is_emptied`.
@@ -200,7 +200,7 @@ def _names(nodes: Sequence[NodeView]) -> str:
     return " or ".join(node.name for node in nodes)
 
 
-async def _may_have_more(cluster: Cluster, down: Sequence[NodeView], best: _Copy) -> list[NodeView]:
+async def _may_have_more(cluster: ClusterConnections, down: Sequence[NodeView], best: _Copy) -> list[NodeView]:
     """Return the replicas that are `down` and worth the wait. Beside a current copy, their last offsets decide that."""
     if not down or best.is_member:
         return []
@@ -213,7 +213,7 @@ async def _may_have_more(cluster: Cluster, down: Sequence[NodeView], best: _Copy
     return [node for node in down if offsets.get(node.id, 0) > best.offset + PING_BYTES]
 
 
-async def _rest_of_shard(cluster: Cluster, former: NodeView) -> list[NodeView]:
+async def _rest_of_shard(cluster: ClusterConnections, former: NodeView) -> list[NodeView]:
     """Return the replicas of a node, and those that have just taken its place."""
     entry = cluster.connection(cluster.entry)
     nodes = await ask_cluster_nodes(entry)
@@ -226,7 +226,7 @@ async def _rest_of_shard(cluster: Cluster, former: NodeView) -> list[NodeView]:
     ]
 
 
-async def _ask_copy(cluster: Cluster, address: Address) -> _Copy | None:
+async def _ask_copy(cluster: ClusterConnections, address: Address) -> _Copy | None:
     """Return None if the node does not answer, or if an empty one answers in its place."""
     server = cluster.connection(address)
     try:
@@ -237,7 +237,7 @@ async def _ask_copy(cluster: Cluster, address: Address) -> _Copy | None:
     return _Copy(address, itself.primary_id, info) if itself.is_replica or itself.slots else None
 
 
-async def _can_fail_over(cluster: Cluster, copy: _Copy) -> bool:
+async def _can_fail_over(cluster: ClusterConnections, copy: _Copy) -> bool:
     """Return whether sentinels watch a replica, or it may ask for votes."""
     requests = [("PUBSUB", "NUMSUB", "__sentinel__:hello"), ("CONFIG", "GET", "cluster-replica-no-failover")]
     sentinels, setting = await cluster.connection(copy.address).call_all(requests)

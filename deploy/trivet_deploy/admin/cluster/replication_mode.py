@@ -5,14 +5,14 @@ The setting of a primary decides for its shard. So primaries are the last to swi
 
 from collections.abc import Sequence
 
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, wait_until_none
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, wait_until_none
 from trivet_deploy.model.info import MODE_SETTING, SYNC, is_active, sync_problem
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
 
 
-async def set_mode(cluster: Cluster, nodes: Sequence[Address], mode: str) -> None:
+async def set_mode(cluster: ClusterConnections, nodes: Sequence[Address], mode: str) -> None:
     """Raises ClusterProblem, and what ServerConnection.call() raises."""
     is_primary = {address: (await _info(cluster, address))["role"] == "master" for address in nodes}
     for address in sorted(nodes, key=is_primary.__getitem__, reverse=mode != SYNC):
@@ -22,7 +22,7 @@ async def set_mode(cluster: Cluster, nodes: Sequence[Address], mode: str) -> Non
             raise ClusterProblem(f"{address} refuses: {error}") from error
 
 
-async def save_settings(cluster: Cluster, nodes: Sequence[Address], mode: str) -> None:
+async def save_settings(cluster: ClusterConnections, nodes: Sequence[Address], mode: str) -> None:
     for address in nodes:
         try:
             await cluster.connection(address).call("CONFIG", "REWRITE")
@@ -30,7 +30,7 @@ async def save_settings(cluster: Cluster, nodes: Sequence[Address], mode: str) -
             cluster.warn(f"{address} cannot save the mode: {error}. Its next start needs `{MODE_SETTING} {mode}`")
 
 
-async def wait_for_mode(cluster: Cluster, nodes: Sequence[Address], mode: str, timeout_s: float) -> None:
+async def wait_for_mode(cluster: ClusterConnections, nodes: Sequence[Address], mode: str, timeout_s: float) -> None:
     """Wait until all nodes are members, or until none is. Raises ClusterProblem."""
 
     async def missing() -> str:
@@ -43,5 +43,5 @@ async def wait_for_mode(cluster: Cluster, nodes: Sequence[Address], mode: str, t
     await wait_until_none(missing, timeout_s, cluster.runtime)
 
 
-async def _info(cluster: Cluster, address: Address) -> dict[str, str]:
+async def _info(cluster: ClusterConnections, address: Address) -> dict[str, str]:
     return info_fields(await cluster.connection(address).call("INFO", "replication"))

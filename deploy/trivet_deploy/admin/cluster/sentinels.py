@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Sequence
 
 from trivet_client import ConnectionRejected, Options
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, wait_until_none
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, wait_until_none
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
 from trivet_deploy.admin.queries.sampling import ask_groups
 from trivet_deploy.model.info import pairs
@@ -16,7 +16,7 @@ FindSentinels = Callable[[Address, Options], Awaitable[tuple[Sequence[Address], 
 
 
 async def wait_until_watched(
-    cluster: Cluster, sentinels: Sequence[Address], options: Options, address: Address
+    cluster: ClusterConnections, sentinels: Sequence[Address], options: Options, address: Address
 ) -> None:
     """Wait until all sentinels know a node in its present role. Warn about those that do not."""
     info = info_fields(await cluster.connection(address).call("INFO"))
@@ -35,7 +35,7 @@ async def wait_until_watched(
 
 
 async def wait_until_dropped(
-    cluster: Cluster, sentinels: Sequence[Address], options: Options, shard_ids: Sequence[str]
+    cluster: ClusterConnections, sentinels: Sequence[Address], options: Options, shard_ids: Sequence[str]
 ) -> None:
     """Wait until no sentinel watches a shard with one of these IDs. Warn about those that still do."""
     endings = tuple(f"-{shard_id[:8]}" for shard_id in shard_ids)
@@ -48,7 +48,7 @@ async def wait_until_dropped(
 
 
 async def _wait_for_each(
-    cluster: Cluster,
+    cluster: ClusterConnections,
     sentinels: Sequence[Address],
     options: Options,
     find_problem: Callable[[ServerConnection], Awaitable[str]],

@@ -2,14 +2,14 @@
 
 from trivet_deploy.admin.cluster.handover import Handover
 from trivet_deploy.admin.cluster.rebalancing import SETTLE_TIMEOUT_S
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView, wait_until_none
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView, wait_until_none
 from trivet_deploy.model.cluster_nodes import NodeView
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.reply_parsing import as_dict
 
 
-async def primary_of_shard(cluster: Cluster, view: ClusterView, node: NodeView) -> NodeView | None:
+async def primary_of_shard(cluster: ClusterConnections, view: ClusterView, node: NodeView) -> NodeView | None:
     """Return the owner of the slots of a node's shard, also if the node failed before a failover. None if unknown."""
     owners = {each.id: each for each in view.primaries if each.slots}
     primary_id = view.primary_of(node.primary_id or node.id)
@@ -21,7 +21,7 @@ async def primary_of_shard(cluster: Cluster, view: ClusterView, node: NodeView) 
     return next((each for each in owners.values() if shard and shards.get(each.id.encode()) == shard), None)
 
 
-async def hand_over(cluster: Cluster, primary: NodeView, successor: NodeView) -> None:
+async def hand_over(cluster: ClusterConnections, primary: NodeView, successor: NodeView) -> None:
     """Let a replica take over, and wait until all nodes know that. Raises ClusterProblem."""
 
     async def ask(address: Address, *request: str) -> Reply:

@@ -9,15 +9,15 @@ import attrs
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster import membership, placement, preparation, succession
 from trivet_deploy.admin.cluster.formation import (
-    Layout,
     Member,
     NotReady,
+    Roster,
     form,
     wait_for_voters,
     wait_until_answering,
     wait_until_ready,
 )
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
+from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_node, ask_places
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
@@ -39,7 +39,7 @@ _UPTIME_MIN_S: Final = 30
 class Upkeep:
     """`discover` is a name for the IP addresses of all nodes, also of those that were added to `layout` later."""
 
-    layout: Layout
+    layout: Roster
     discover: Address | None
     spreads: bool
     notify: Callable[[str], None]
@@ -65,7 +65,9 @@ class Upkeep:
 
     async def _round(self, timeout_s: float, uptime_min_s: int) -> str:
         """Return a sentence about the cluster. Raises NotReady."""
-        cluster = Cluster(self.layout.members[0].address, self.layout.options, self.notify, self.layout.runtime)
+        cluster = ClusterConnections(
+            self.layout.members[0].address, self.layout.options, self.notify, self.layout.runtime
+        )
         cluster.meter = self.layout.progress.meter
         try:
             with unwrap_group(NotReady, *_ERRORS):
@@ -86,7 +88,7 @@ class Upkeep:
         finally:
             await cluster.close()
 
-    async def _keep_replicas(self, cluster: Cluster, timeout_s: float) -> str:
+    async def _keep_replicas(self, cluster: ClusterConnections, timeout_s: float) -> str:
         """Outside a cluster, the sentinels assign the roles. But neither they nor replication carry users."""
         named = [(each.name, each.address) for each in self.layout.members]
         async with server_connections(named, self.layout.options, self.layout.runtime) as servers:
@@ -97,7 +99,7 @@ class Upkeep:
             await self._prepare_new_nodes(cluster, servers)
         return f"{len(named)} nodes are ready"
 
-    async def _prepare_new_nodes(self, cluster: Cluster, servers: Sequence[ServerConnection]) -> None:
+    async def _prepare_new_nodes(self, cluster: ClusterConnections, servers: Sequence[ServerConnection]) -> None:
         nodes = []
         for server in servers:
             with suppress(*UNREACHABLE):
@@ -171,7 +173,7 @@ def _summary(nodes: list[NodeView]) -> str:
 _SETTLE_TIMEOUT_S: Final = 10.0
 
 
-async def spread(cluster: Cluster, uptime_min_s: int = 0) -> str:
+async def spread(cluster: ClusterConnections, uptime_min_s: int = 0) -> str:
     """Make all steps that help. Return why that is not possible now, or an empty text.
 
     No step begins until each node has run for `uptime_min_s`, so that a rolling restart can end first.
@@ -199,7 +201,7 @@ async def spread(cluster: Cluster, uptime_min_s: int = 0) -> str:
             return ""
 
 
-async def _make_step(cluster: Cluster, view: ClusterView, infos: Mapping[str, Mapping[str, str]]) -> bool:
+async def _make_step(cluster: ClusterConnections, view: ClusterView, infos: Mapping[str, Mapping[str, str]]) -> bool:
     """Return False if no step helps."""
     shards = view.shards
     places = await ask_places(cluster.connection(view.primaries[0].address))
@@ -216,7 +218,7 @@ async def _make_step(cluster: Cluster, view: ClusterView, infos: Mapping[str, Ma
     return True
 
 
-async def _follow(cluster: Cluster, view: ClusterView, primaries: Mapping[str, str]) -> None:
+async def _follow(cluster: ClusterConnections, view: ClusterView, primaries: Mapping[str, str]) -> None:
     """Give replicas new primaries, and wait until they have the data. Both are given by their IDs."""
     for replica, primary in primaries.items():
         cluster.notify(f"{view.name(replica)} becomes a replica of {view.name(primary)}, to keep copies apart")

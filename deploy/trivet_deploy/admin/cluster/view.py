@@ -98,7 +98,7 @@ class ClusterView:
         return found[0]
 
 
-class Cluster:
+class ClusterConnections:
     """Connections to the nodes of a cluster, which is found through any of them."""
 
     def __init__(

@@ -24,7 +24,7 @@ from trivet_deploy.admin.queries.sampling import (
 from trivet_deploy.model.info import (
     seconds_left,
 )
-from trivet_deploy.model.sample import NO_ANSWER, FleetSample, NodeSample, Sample
+from trivet_deploy.model.sample import NO_ANSWER, FleetSample, NodeSample, ServerSample
 from trivet_wire.addresses import Address
 from trivet_wire.client_tls import for_connection
 from trivet_wire.reply_parsing import info_fields
@@ -36,7 +36,7 @@ _SEARCH_INTERVAL_S: Final = 10.0
 _RATE_INTERVAL_S: Final = 1.0
 _RATE_INTERVAL_MAX_S: Final = 30.0
 
-S = TypeVar("S", bound=Sample)
+S = TypeVar("S", bound=ServerSample)
 _HANDSHAKE_TIMEOUT_S: Final = 2.0
 _OUT_OF_REACH: Final = "out of reach from here"
 _CONNECT_TIMEOUT_S: Final = 1.0
@@ -96,7 +96,7 @@ class Monitor:
         nodes, sentinels = tuple(map(completed, sample.nodes)), tuple(map(completed, sample.sentinels))
         return FleetSample(sample.time_s, nodes, sentinels, tuple(map(completed, sample.proxies)))
 
-    async def _make_trials(self, server: Sample) -> None:
+    async def _make_trials(self, server: ServerSample) -> None:
         """Get the fields that cost a server a write to its disk or a handshake, and so are not asked each time."""
         fields: dict[str, str] = {}
         if isinstance(server, NodeSample) and "trivet_version" in server.info:

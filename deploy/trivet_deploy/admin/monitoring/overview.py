@@ -10,7 +10,7 @@ from trivet_deploy.admin.monitoring.views import View
 from trivet_deploy.model import readiness
 from trivet_deploy.model.health import OK
 from trivet_deploy.model.info import CANNOT_WRITE, average_wait_ms, can_write, key_counts, member_count, sync_state
-from trivet_deploy.model.sample import FleetSample, NodeSample, Sample
+from trivet_deploy.model.sample import FleetSample, NodeSample, ServerSample
 from trivet_wire.process.portable import IS_WINDOWS
 from trivet_wire.slots import SLOT_COUNT
 
@@ -91,7 +91,7 @@ def _node_state(node: NodeSample) -> str:
     return readiness.outage(node) or disk or ("differs" if node.count_difference else sync_state(node.info)) or OK
 
 
-def _sentinel_state(sentinel: Sample) -> str:
+def _sentinel_state(sentinel: ServerSample) -> str:
     if sentinel.problem:
         return sentinel.problem
     if not can_write(sentinel.info):

@@ -18,7 +18,7 @@ from trivet_deploy.admin.queries.connection import (
 )
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_groups, ask_info, internal_address
 from trivet_deploy.model.info import watched_primary
-from trivet_deploy.model.sample import FleetSample, NodeSample, Sample, SentinelSample
+from trivet_deploy.model.sample import FleetSample, NodeSample, SentinelSample, ServerSample
 from trivet_wire import sentinel_endpoints
 from trivet_wire.addresses import Address
 from trivet_wire.pushes import HELLO_CHANNEL
@@ -67,7 +67,7 @@ def search_order(sample: FleetSample, entry: Address, is_entry_sentinel: bool) -
 
     nodes = sorted(sample.nodes, key=node_rank, reverse=True)
     sentinels = sorted((each for each in sample.sentinels if each.numbered("master")), key=sentinel_rank, reverse=True)
-    preferred: Sequence[Sample]
+    preferred: Sequence[ServerSample]
     if any(node.view for node in nodes):
         preferred = ()
     elif is_entry_sentinel:

@@ -27,8 +27,8 @@ from trivet_deploy.model.sample import (
     Failover,
     FleetSample,
     NodeSample,
-    Sample,
     SentinelSample,
+    ServerSample,
     parse_timeline,
     read_node,
 )
@@ -59,7 +59,7 @@ _TURNS: Final = 5
 _LAG_WAIT_S: Final = 0.05
 
 
-S = TypeVar("S", bound=Sample)
+S = TypeVar("S", bound=ServerSample)
 
 
 async def take_sample(
@@ -86,7 +86,7 @@ async def take_sample(
 
     of_nodes = {address: NodeSample(address) for address in nodes}
     of_sentinels = {address: SentinelSample(address) for address in sentinels}
-    of_proxies = {address: Sample(address) for address in proxies}
+    of_proxies = {address: ServerSample(address) for address in proxies}
     async with trio.open_nursery() as nursery:
         for address in of_nodes:
             nursery.start_soon(add, of_nodes, address, _ask_node_fully if is_full else _ask_node_briefly)
@@ -186,7 +186,7 @@ def _user_digest(line: bytes) -> tuple[str, str]:
     return name.decode(errors="backslashreplace"), hashlib.sha256(text).hexdigest()
 
 
-def _unheard_nodes(node: Sample, known: Sequence[NodeView]) -> frozenset[Address]:
+def _unheard_nodes(node: ServerSample, known: Sequence[NodeView]) -> frozenset[Address]:
     overdue_ms = int(node.info.get("server_time_usec", 0)) // US_PER_MS - SILENCE_MAX_MS
     peers = [peer.address for peer in known if peer.flags & {"fail", "fail?"} or 0 < peer.ping_sent_ms < overdue_ms]
     links = node.numbered("slave").values()
@@ -263,9 +263,9 @@ async def ask_cluster_nodes(server: ServerConnection) -> list[NodeView]:
     return parse_nodes(await server.call("CLUSTER", "NODES"), server.address)
 
 
-async def ask_proxy(proxy: ServerConnection) -> Sample:
+async def ask_proxy(proxy: ServerConnection) -> ServerSample:
     # A login would wait for the primary, and so hide why the proxy has none.
-    return Sample(proxy.address, info_fields(await proxy.call_without_login("PROXY", "INFO")))
+    return ServerSample(proxy.address, info_fields(await proxy.call_without_login("PROXY", "INFO")))
 
 
 async def ask_groups(

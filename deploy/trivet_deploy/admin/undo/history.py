@@ -81,7 +81,7 @@ class Part:
 
 
 @attrs.frozen
-class Plan:
+class RebuildPlan:
     """A part with a sender comes after the sender's own part."""
 
     moment: Moment
@@ -151,7 +151,7 @@ class History:
 
         return heapq.merge(*map(changes_in, shards), key=attrgetter("at_ms"))
 
-    def plan(self, moment: Moment) -> Plan:
+    def plan(self, moment: Moment) -> RebuildPlan:
         """Choose the files for a moment."""
         try:
             parts = self._parts(moment)
@@ -179,7 +179,7 @@ class History:
                     "become the primary. These writes are left out."
                     for rival in shard.rivals(source, moment.at_ms)
                 ]
-        return Plan(moment, parts, list(dict.fromkeys(warnings)))
+        return RebuildPlan(moment, parts, list(dict.fromkeys(warnings)))
 
     def _parts(self, moment: Moment) -> list[Part]:
         claims = self._claims(moment)

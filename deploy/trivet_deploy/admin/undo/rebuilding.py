@@ -14,7 +14,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.admin.undo.files import HistoryError, OpenFile, Progress
-from trivet_deploy.admin.undo.history import Cut, Part, Plan
+from trivet_deploy.admin.undo.history import Cut, Part, RebuildPlan
 from trivet_deploy.admin.undo.journal import CLOCK_ERROR_MS, Change
 from trivet_node.cluster.slots import ALL_SLOTS, slot_flags, slots_in
 from trivet_node.config.settings import Config
@@ -77,7 +77,7 @@ def loss_by(changes: Iterable[Change]) -> Loss:
     return loss
 
 
-def rebuild(plan: Plan, directory: Path, progress: Progress, only: Loss | None = None) -> list[tuple[Path, int]]:
+def rebuild(plan: RebuildPlan, directory: Path, progress: Progress, only: Loss | None = None) -> list[tuple[Path, int]]:
     """Write RDB files, and return each with its slots. No key is in two of them. Raises HistoryError and OSError."""
     for warning in plan.warnings:
         progress.notify(warning)

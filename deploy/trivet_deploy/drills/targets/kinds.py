@@ -9,7 +9,7 @@ from trivet_deploy.drills.targets.target import Ability, GroupTarget, Target
 from trivet_deploy.faults import clock, disk, links
 from trivet_deploy.servers.backends.backend import Backend
 from trivet_deploy.servers.backends.compose import DockerBackend
-from trivet_deploy.testing.layout import CLUSTER, WITH_SENTINELS, Layout
+from trivet_deploy.testing.group_spec import CLUSTER, WITH_SENTINELS, GroupSpec
 
 # Of fewer voters, no majority is left when one has failed.
 _VOTERS_MIN = 3
@@ -19,7 +19,7 @@ _VOTERS_MIN = 3
 class TargetKind:
     """The servers that each drill of one command starts anew. They also listen at `bridge`, an address of Docker's."""
 
-    layout: Layout
+    layout: GroupSpec
     in_docker: bool = False
     bridge: str | None = None
 
@@ -95,19 +95,19 @@ class TargetKind:
         return {**settings, "appendonly": "yes"} if self.layout.sync else settings
 
 
-def _docker(layout: Layout) -> Backend:
+def _docker(layout: GroupSpec) -> Backend:
     return DockerBackend({**layout.settings, "replication-mode": "sync"} if layout.sync else layout.settings)
 
 
-_WATCHED_CLUSTER = Layout(attrs.evolve(CLUSTER, sentinels=3))
+_WATCHED_CLUSTER = GroupSpec(attrs.evolve(CLUSTER, sentinels=3))
 TARGETS = {
     kind.name: kind
     for kind in (
         TargetKind(_WATCHED_CLUSTER),
         TargetKind(_WATCHED_CLUSTER, in_docker=True),
-        TargetKind(Layout(WITH_SENTINELS)),
-        TargetKind(Layout(WITH_SENTINELS, "redis-server")),
-        TargetKind(Layout(CLUSTER, "redis-server")),
+        TargetKind(GroupSpec(WITH_SENTINELS)),
+        TargetKind(GroupSpec(WITH_SENTINELS, "redis-server")),
+        TargetKind(GroupSpec(CLUSTER, "redis-server")),
     )
 }
 # What a target lacks if it cannot run a scenario.

@@ -9,7 +9,7 @@ from typing import Final
 
 from trivet_deploy.model import readiness
 from trivet_deploy.model.health import check, no_failover, voters
-from trivet_deploy.model.sample import FleetSample, Sample
+from trivet_deploy.model.sample import FleetSample, ServerSample
 from trivet_deploy.servers.control import Member
 from trivet_wire.addresses import Address
 
@@ -37,13 +37,13 @@ def lack_of_room(sample: FleetSample) -> Iterator[str]:
             yield f"{node.address} has less than 16 MB left below maxmemory, so the drill's keys could displace yours"
 
 
-def _unidentified(servers: Sequence[Sample], controls: Controls) -> Iterator[str]:
+def _unidentified(servers: Sequence[ServerSample], controls: Controls) -> Iterator[str]:
     for server in servers:
         if server.address not in controls:
             yield f"{server.address} is identified neither as a container's main program nor as a server of `trivet up`"
 
 
-def _without_return(servers: Sequence[Sample], controls: Controls) -> Iterator[str]:
+def _without_return(servers: Sequence[ServerSample], controls: Controls) -> Iterator[str]:
     yield from _unidentified(servers, controls)
     for server in servers:
         if (control := controls.get(server.address)) and control.restart_obstacle:

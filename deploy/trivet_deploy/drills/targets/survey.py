@@ -27,7 +27,7 @@ from trivet_deploy.drills.targets.safety import health_problems, lack_of_room
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.handover import REHEARSAL
 from trivet_deploy.model.info import pairs, primary_of
-from trivet_deploy.model.sample import FleetSample, NodeSample, Sample
+from trivet_deploy.model.sample import FleetSample, NodeSample, ServerSample
 from trivet_deploy.servers.control import Member
 from trivet_wire.addresses import Address, parse_address
 from trivet_wire.connection import ErrorReply
@@ -149,7 +149,7 @@ async def _primary_behind(server: ServerConnection) -> Address | None:
     return parse_address(primary)
 
 
-async def identify(sample: Sample, options: Options, engine: Engine) -> Member | None:
+async def identify(sample: ServerSample, options: Options, engine: Engine) -> Member | None:
     """Return the means to break a server, if any. The connection is the proof, so it stays open during the search."""
     async with connected(sample.address, options) as server:
         try:
@@ -160,7 +160,7 @@ async def identify(sample: Sample, options: Options, engine: Engine) -> Member |
         return find_up_server(fingerprint) or await trio.to_thread.run_sync(engine.find, fingerprint)
 
 
-async def _ask_fingerprint(server: ServerConnection, sample: Sample) -> Fingerprint:
+async def _ask_fingerprint(server: ServerConnection, sample: ServerSample) -> Fingerprint:
     directory = None
     if isinstance(sample, NodeSample):
         with suppress(ErrorReply):

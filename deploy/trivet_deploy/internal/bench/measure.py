@@ -117,7 +117,7 @@ def _send(connection: _Connection, block: bytes, reply_bytes: int) -> int:
 
 
 @attrs.frozen
-class Sample:
+class Measurement:
     """The result of one measurement. The clients measure the latency. The server had `keys` keys at the end."""
 
     case: str
@@ -137,7 +137,7 @@ def prepare(cases: Iterable[Case], server: Server) -> None:
     server.wait_until_idle()
 
 
-def measure(case: Case, server: Server, round_number: int) -> Sample:
+def measure(case: Case, server: Server, round_number: int) -> Measurement:
     """Measure `case` once on `server`. The caller has called prepare()."""
     if case.consumes:
         fill(server, data(case.data, case.requests))
@@ -148,7 +148,7 @@ def measure(case: Case, server: Server, round_number: int) -> Sample:
         subscribers.wait_for_all()
         cpu_s = server.cpu_s() - cpu_before_s
     server.wait_until_idle()
-    return Sample(
+    return Measurement(
         case=case.name,
         server=server.name,
         round=round_number,

@@ -15,7 +15,7 @@ from rich.console import Console
 from trivet_deploy.calls import replies_from
 from trivet_deploy.internal.bench.cases import Case
 from trivet_deploy.internal.bench.errors import BenchError
-from trivet_deploy.internal.bench.measure import Sample, measure
+from trivet_deploy.internal.bench.measure import Measurement, measure
 from trivet_deploy.internal.bench.servers import Server, node_command, running, running_command
 from trivet_deploy.internal.bench.summary import summarize
 from trivet_deploy.internal.bench.tables import speed_table
@@ -72,7 +72,7 @@ def bench_proxy(python: str, rounds: int, scale: float, only: str, console: Cons
 
 def _measure_rounds(
     cases: list[Case], fronts: list[Server], node: Server, rounds: int
-) -> tuple[list[Sample], dict[str, dict[str, float]]]:
+) -> tuple[list[Measurement], dict[str, dict[str, float]]]:
     """Return the samples, and the node's CPU time for a request in µs, by case and front."""
     samples = []
     of_node: dict[str, dict[str, list[float]]] = {case.name: {front.name: [] for front in fronts} for case in cases}

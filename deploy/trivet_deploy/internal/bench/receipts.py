@@ -16,7 +16,7 @@ from rich.console import Console
 
 from trivet_deploy.internal.bench.cases import KEY_COUNT
 from trivet_deploy.internal.bench.errors import BenchError
-from trivet_deploy.internal.bench.measure import Sample
+from trivet_deploy.internal.bench.measure import Measurement
 from trivet_deploy.internal.bench.replication import synchronous_primary
 from trivet_deploy.internal.bench.servers import Server, node_command, running
 from trivet_deploy.internal.bench.summary import summarize
@@ -67,7 +67,7 @@ def bench_receipts(python: str, rounds: int, scale: float, only: str, console: C
     return figures
 
 
-def measure_speed(python: str, rounds: int, requests: int) -> tuple[list[Sample], dict[str, float]]:
+def measure_speed(python: str, rounds: int, requests: int) -> tuple[list[Measurement], dict[str, float]]:
     """Return samples of interleaved rounds, and the replica's median CPU microseconds for a request of each kind."""
     samples = []
     replica_us: dict[str, list[float]] = {WITH: [], WITHOUT: []}
@@ -103,7 +103,7 @@ def measure_abandoned(python: str, count: int) -> Abandoned:
     return Abandoned(count, int(info["receipt_sessions"]), int(info["receipt_memory"]), growth)
 
 
-def increment(server: Server, kind: str, requests: int, round_number: int) -> Sample:
+def increment(server: Server, kind: str, requests: int, round_number: int) -> Measurement:
     """Let each client send a pipeline as soon as it has the replies to the last one, which it acknowledges."""
     turns = max(2, requests // (_CLIENTS * _PIPELINE))
     blocks = [_pipeline() for _ in range(min(turns * _CLIENTS, KEY_COUNT // _PIPELINE))]
@@ -128,7 +128,7 @@ def increment(server: Server, kind: str, requests: int, round_number: int) -> Sa
     done = len(latencies_s) * _PIPELINE
     hundredths = [each * MS_PER_S for each in quantiles(latencies_s, n=100)]
     name = f"INCR -c {_CLIENTS} -P {_PIPELINE}"
-    return Sample(name, kind, round_number, done / elapsed_s, cpu_s * 1e6 / done, hundredths[49], hundredths[98])
+    return Measurement(name, kind, round_number, done / elapsed_s, cpu_s * 1e6 / done, hundredths[49], hundredths[98])
 
 
 def _pipeline() -> bytes:

@@ -9,7 +9,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.internal.bench.cases import Case
-from trivet_deploy.internal.bench.measure import Sample, measure
+from trivet_deploy.internal.bench.measure import Measurement, measure
 from trivet_deploy.internal.bench.servers import Server, node_command, running, wait_for
 from trivet_deploy.network import free_port
 from trivet_deploy.servers.supervisor.owner import supervisor
@@ -35,7 +35,7 @@ def replication_cases(scale: float) -> list[Case]:
     ]
 
 
-def measure_replication(cases: list[Case], python: str, peers: dict[str, list[str]], rounds: int) -> list[Sample]:
+def measure_replication(cases: list[Case], python: str, peers: dict[str, list[str]], rounds: int) -> list[Measurement]:
     """Measure the cases in interleaved rounds. `peers` are command lines by name. Raises BenchError."""
     samples = []
     with tempfile.TemporaryDirectory(prefix="trivet-bench-") as path, ExitStack() as stack:

@@ -5,7 +5,7 @@ from statistics import geometric_mean, median
 
 import attrs
 
-from trivet_deploy.internal.bench.measure import Sample
+from trivet_deploy.internal.bench.measure import Measurement
 
 
 @attrs.frozen
@@ -37,7 +37,7 @@ class CaseSummary:
     redis_p99_ms: float = 0.0
 
 
-def summarize(samples: Sequence[Sample], node: str, redis: str, *other_peers: str) -> list[CaseSummary]:
+def summarize(samples: Sequence[Measurement], node: str, redis: str, *other_peers: str) -> list[CaseSummary]:
     """Return one summary for each case, in the order of the samples. The other arguments are names of servers."""
     cases = dict.fromkeys(sample.case for sample in samples)
     return [_summarize_case(case, samples, node, (redis, *other_peers)) for case in cases]
@@ -48,7 +48,7 @@ def mean_ratio(summaries: Sequence[CaseSummary]) -> float:
     return geometric_mean(summary.throughput_ratio.median for summary in summaries)
 
 
-def _summarize_case(case: str, samples: Sequence[Sample], node: str, peers: Sequence[str]) -> CaseSummary:
+def _summarize_case(case: str, samples: Sequence[Measurement], node: str, peers: Sequence[str]) -> CaseSummary:
     of_node, *of_peers = (
         [sample for sample in samples if (sample.case, sample.server) == (case, name)] for name in (node, *peers)
     )
@@ -67,7 +67,9 @@ def _summarize_case(case: str, samples: Sequence[Sample], node: str, peers: Sequ
     )
 
 
-def _ratios(of_node: Sequence[Sample], of_redis: Sequence[Sample], value: Callable[[Sample], float]) -> Spread:
+def _ratios(
+    of_node: Sequence[Measurement], of_redis: Sequence[Measurement], value: Callable[[Measurement], float]
+) -> Spread:
     redis_by_round = {sample.round: value(sample) for sample in of_redis}
     # The kernel counts CPU time in ticks of 10 ms, so a short run can have none.
     ratios = [

@@ -191,7 +191,7 @@ SETUPS: Final = {
 
 
 @attrs.frozen
-class Plan:
+class FaultCounts:
     """The numbers of quick failovers, of those that take OUTAGE_S, and of restarts of the proxy."""
 
     faults: int
@@ -314,7 +314,7 @@ class _Application:
 
 
 async def run_drill(
-    setup: Setup, frameworks: Sequence[Framework], plan: Plan, seed: int, show: Callable[[str], None]
+    setup: Setup, frameworks: Sequence[Framework], plan: FaultCounts, seed: int, show: Callable[[str], None]
 ) -> Outcome:
     """Cause the faults of `plan`, except restarts if `setup` has no proxy. Raises LocalServerError."""
     with tempfile.TemporaryDirectory(prefix="trivet-frameworks-") as folder, unwrap_group(LocalServerError):

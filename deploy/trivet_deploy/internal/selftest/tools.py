@@ -14,12 +14,18 @@ from typing import Final, cast
 
 from trivet_client import Options
 from trivet_deploy.admin.cluster import lost_shard, node_operations, operation, replication_mode, succession
-from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady
+from trivet_deploy.admin.cluster.formation import Member, NotReady, Roster
 from trivet_deploy.admin.cluster.operation import PLAN_TIMEOUT_S, Metric, Operation
 from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.rebalancing import carry_out, require_receiver, shard_of
 from trivet_deploy.admin.cluster.upkeep import Upkeep
-from trivet_deploy.admin.cluster.view import KEYS_AT_ONCE, MIGRATE_TIMEOUT_MS, Cluster, ClusterProblem, ClusterView
+from trivet_deploy.admin.cluster.view import (
+    KEYS_AT_ONCE,
+    MIGRATE_TIMEOUT_MS,
+    ClusterConnections,
+    ClusterProblem,
+    ClusterView,
+)
 from trivet_deploy.admin.queries.connection import UNREACHABLE
 from trivet_deploy.admin.queries.runtime import Link, Request, Runtime
 from trivet_deploy.servers.simulated_host.clients import ClientMachine
@@ -143,7 +149,7 @@ class Tools:
         primaries = [Member(shard[0].name, address_of(shard[0])) for shard in shards]
         replicas = [Member(node.name, address_of(node), shard[0].name) for shard in shards for node in shard[1:]]
         named = tuple((each.name, address_of(each)) for each in sentinels)
-        layout = Layout((*primaries, *replicas), named, options=self._options, runtime=self.runtime)
+        layout = Roster((*primaries, *replicas), named, options=self._options, runtime=self.runtime)
         await Upkeep(layout, None, False, self.note).run_once(timeout_s)
 
     async def add_node(
@@ -226,13 +232,13 @@ class Tools:
             if not proposal.is_empty:
                 await command.run(cluster, proposal.costs, self)
 
-    def cluster(self, entry: SimulatedNode) -> contextlib.AbstractAsyncContextManager[Cluster]:
+    def cluster(self, entry: SimulatedNode) -> contextlib.AbstractAsyncContextManager[ClusterConnections]:
         """Provide the first argument of the procedures in admin/cluster."""
         return self._cluster_at(address_of(entry))
 
     @contextlib.asynccontextmanager
-    async def _cluster_at(self, entry: Address) -> AsyncIterator[Cluster]:
-        cluster = Cluster(entry, self._options, self.note, self.runtime)
+    async def _cluster_at(self, entry: Address) -> AsyncIterator[ClusterConnections]:
+        cluster = ClusterConnections(entry, self._options, self.note, self.runtime)
         cluster.migrate_timeout_ms = self._migrate_timeout_ms
         cluster.keys_at_once = self._keys_at_once
         try:

@@ -21,10 +21,10 @@ import trio
 
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster.formation import (
-    Layout,
     Member,
     NotReady,
     Progress,
+    Roster,
     form,
     wait_until_answering,
     wait_until_ready,
@@ -89,7 +89,7 @@ class Missing:
 
 
 @attrs.frozen
-class Cluster:
+class UpCluster:
     """A cluster with running processes, by their names in the plan."""
 
     folder: Path
@@ -116,7 +116,7 @@ def prepare(folder: Path) -> None:
 
 def launch(
     folder: Path, state: ClusterState, die_with_parent: bool, only: Collection[str] | None = None, mode: str = ""
-) -> Cluster:
+) -> UpCluster:
     """Start the processes of the cluster in `folder` that do not run. `only` limits this to the servers with its names.
 
     With `mode`, that becomes the replication mode of all nodes.
@@ -146,7 +146,7 @@ def launch(
     processes = _start(
         folder, attrs.evolve(state, processes=running), missing, die_with_parent, is_restart=only is not None
     )
-    return Cluster(folder, state.plan, processes, state.formed, mode)
+    return UpCluster(folder, state.plan, processes, state.formed, mode)
 
 
 def _start(
@@ -206,7 +206,7 @@ def _other_ports(folder: Path, state: ClusterState) -> str:
     return f"move the cluster with its data to free ports: {'`trivet down`, then ' * bool(state.running())}{command}"
 
 
-async def make_ready(cluster: Cluster, *, needs_all: bool) -> Missing:
+async def make_ready(cluster: UpCluster, *, needs_all: bool) -> Missing:
     """Form the cluster, unless that has been done, and wait until it is ready.
 
     If a server ends, or an added node with slots does not answer, the other servers need only answer.
@@ -235,7 +235,7 @@ async def make_ready(cluster: Cluster, *, needs_all: bool) -> Missing:
     return Missing(absent, failures)
 
 
-async def _wait_without(cluster: Cluster, failed: Collection[str]) -> list[AddedNode]:
+async def _wait_without(cluster: UpCluster, failed: Collection[str]) -> list[AddedNode]:
     layout = _layout_of(cluster.plan)
     rest = attrs.evolve(
         layout,
@@ -251,7 +251,7 @@ async def _wait_without(cluster: Cluster, failed: Collection[str]) -> list[Added
     return [node for node in cluster.plan.added if not await _answers(node, cluster.plan)]
 
 
-async def _form_and_wait(cluster: Cluster) -> list[AddedNode]:
+async def _form_and_wait(cluster: UpCluster) -> list[AddedNode]:
     layout = _layout_of(cluster.plan)
     timeout_s = max(_READY_TIMEOUT_S, len(layout.members))
     absent = [node for node in cluster.plan.added if not await _answers(node, cluster.plan)]
@@ -270,13 +270,13 @@ async def _form_and_wait(cluster: Cluster) -> list[AddedNode]:
     return absent
 
 
-async def _switch_mode(cluster: Cluster, added: list[Address]) -> None:
+async def _switch_mode(cluster: UpCluster, added: list[Address]) -> None:
     """Give the mode to the nodes that have not read it from their files."""
     # A new cluster does not need these modules, and should start fast.
     from trivet_deploy.admin.cluster import replication_mode, view  # noqa: PLC0415
 
     nodes = [*(node.address for node in cluster.plan.nodes), *added]
-    servers = view.Cluster(nodes[0], cluster.plan.options.client_options(), echo)
+    servers = view.ClusterConnections(nodes[0], cluster.plan.options.client_options(), echo)
     try:
         await replication_mode.set_mode(servers, nodes, cluster.mode)
         await replication_mode.save_settings(servers, added, cluster.mode)
@@ -296,7 +296,7 @@ async def _answers(node: AddedNode, plan: ClusterPlan) -> bool:
     return True
 
 
-async def watch(cluster: Cluster, report: Callable[[str], None]) -> None:
+async def watch(cluster: UpCluster, report: Callable[[str], None]) -> None:
     """Report each process that ends, and those that another command starts again. Return when all have ended."""
     alive = set(cluster.processes)
     async with trio.open_nursery() as nursery:
@@ -421,15 +421,15 @@ def _programs(folder: Path, plan: ClusterPlan, servers: Iterable[ServerPlan]) ->
     return list(map(TrivetBackend().program, specs))
 
 
-async def _end_of(cluster: Cluster, process: ProcessId) -> str:
+async def _end_of(cluster: UpCluster, process: ProcessId) -> str:
     """Wait for the end of a process, and return the reason."""
     await process.ended(len(cluster.processes))
     return how_it_ended(process.pid)
 
 
-def _layout_of(plan: ClusterPlan) -> Layout:
+def _layout_of(plan: ClusterPlan) -> Roster:
     """Return the layout of a cluster of local processes."""
-    return Layout(
+    return Roster(
         tuple(Member(node.name, node.address, node.primary) for node in plan.nodes),
         tuple((sentinel.name, sentinel.address) for sentinel in plan.sentinels),
         plan.shape.is_cluster,

@@ -22,7 +22,7 @@ from trivet_deploy.model.info import (
     set_aside_warnings,
     sync_state,
 )
-from trivet_deploy.model.sample import NodeSample, Sample, SentinelSample
+from trivet_deploy.model.sample import NodeSample, SentinelSample, ServerSample
 from trivet_deploy.servers.launcher.plan import ClusterPlan, ServerPlan
 from trivet_deploy.servers.supervisor.port_holders import holder_of
 from trivet_deploy.servers.supervisor.processes import ProcessId, identify
@@ -124,7 +124,7 @@ def _copies(row: ServerStatus) -> list[str]:
     return [f"{len(row.members)}{wait}"] if row.members else []
 
 
-def _described(row: ServerStatus, server: Sample) -> ServerStatus:
+def _described(row: ServerStatus, server: ServerSample) -> ServerStatus:
     info = server.info
     role, serves, states = _role_of(server)
     states += [sync_state(info), "waits" if server.waits else "", "" if can_write(info) else CANNOT_WRITE]
@@ -138,7 +138,7 @@ def _described(row: ServerStatus, server: Sample) -> ServerStatus:
     return attrs.evolve(row, role=role, serves=serves, state=state, waits=server.waits, set_aside=set_aside)
 
 
-def _role_of(server: Sample) -> tuple[str, str, list[str]]:
+def _role_of(server: ServerSample) -> tuple[str, str, list[str]]:
     """Return the role of a server, what it serves, and the states that only its kind can have."""
     if isinstance(server, SentinelSample):
         down = ", ".join(group["port"] for group in server.groups if "down" in group["flags"])

@@ -12,7 +12,7 @@ import trio
 from tests.support import cluster_processes
 from tests.support.processes import ServerProcess, require_redis_server, start_redis_server
 from trivet_deploy.admin.cluster import formation
-from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, Progress, form, wait_until_ready
+from trivet_deploy.admin.cluster.formation import Member, NotReady, Progress, Roster, form, wait_until_ready
 from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import info_fields
@@ -32,9 +32,9 @@ def nodes(tmp_path: Path) -> Iterator[list[ServerProcess]]:
         ]
 
 
-def layout_of(nodes: list[ServerProcess]) -> Layout:
+def layout_of(nodes: list[ServerProcess]) -> Roster:
     names = [f"node-{node.port}" for node in nodes]
-    return Layout(
+    return Roster(
         tuple(
             Member(name, Address(*node.address), "" if index < 3 else names[index - 3])
             for index, (name, node) in enumerate(zip(names, nodes, strict=True))
@@ -131,5 +131,5 @@ async def test_the_wait_lasts_while_a_load_advances(monkeypatch, autojump_clock,
 
     monkeypatch.setattr(ServerConnection, "call", loading)
     with pytest.raises(NotReady, match="LOADING") if ends_s < 100 else ExitStack():
-        await formation.wait_until_answering(Layout((Member("node", Address("127.0.0.1", 0)),), ()), 30)
+        await formation.wait_until_answering(Roster((Member("node", Address("127.0.0.1", 0)),), ()), 30)
     assert trio.current_time() == pytest.approx(ends_s, abs=1)

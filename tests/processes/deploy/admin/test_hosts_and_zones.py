@@ -15,7 +15,7 @@ import trio
 from tests.support.cluster_processes import start_node
 from tests.support.forked_commands import run_forked
 from tests.support.processes import HOST, TRIVET, ServerProcess, wait_until
-from trivet_deploy.admin.cluster.formation import Layout, Member
+from trivet_deploy.admin.cluster.formation import Member, Roster
 from trivet_deploy.admin.cluster.upkeep import Upkeep
 from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_nodes
 from trivet_wire.addresses import Address
@@ -160,7 +160,7 @@ def test_form_goes_on_if_the_common_name_has_no_address(tmp_path: Path, monkeypa
     monkeypatch.setattr(socket, "getaddrinfo", partial(resolve_only_loopback, socket.getaddrinfo))
     with nodes_on(tmp_path, "a") as [node]:
         said: list[str] = []
-        layout = Layout((Member("only", Address(HOST, node.port)),), ())
+        layout = Roster((Member("only", Address(HOST, node.port)),), ())
         trio.run(Upkeep(layout, Address("nodes", 6379), False, said.append).run_once, 30)
     assert said[0].startswith("a cluster of 1 nodes, 1 of them primaries, is ready; added nodes were not checked")
 

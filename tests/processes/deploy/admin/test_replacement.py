@@ -9,9 +9,9 @@ import pytest
 from tests.support.cluster_processes import nodes
 from tests.support.processes import ServerProcess, wait_until
 from trivet_client.options import Options
-from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, form, wait_until_ready
+from trivet_deploy.admin.cluster.formation import Member, NotReady, Roster, form, wait_until_ready
 from trivet_deploy.admin.cluster.membership import join
-from trivet_deploy.admin.cluster.view import Cluster
+from trivet_deploy.admin.cluster.view import ClusterConnections
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import info_fields
 
@@ -27,9 +27,9 @@ def servers(tmp_path: Path) -> Iterator[list[ServerProcess]]:
         yield running
 
 
-def layout_of(servers: list[ServerProcess]) -> Layout:
+def layout_of(servers: list[ServerProcess]) -> Roster:
     names = [str(server.port) for server in servers]
-    return Layout(
+    return Roster(
         tuple(
             Member(name, Address(*server.address), "" if index < 2 else names[index - 2])
             for index, (name, server) in enumerate(zip(names, servers, strict=True))
@@ -91,7 +91,7 @@ async def test_a_node_joins_although_its_predecessor_was_known_as_healthy(server
     layout = layout_of(servers)
     await form(layout, 20.0)
     await wait_until_ready(layout, 20.0)
-    cluster = Cluster(layout.members[0].address, Options())
+    cluster = ClusterConnections(layout.members[0].address, Options())
     earlier_view = await cluster.settled_view(20.0)
     # This connection breaks with the former node.
     await cluster.connection(layout.members[3].address).call("PING")

@@ -16,7 +16,7 @@ from trivet_deploy.internal.bench.delays import WORKS, Work, measure_delays
 from trivet_deploy.internal.bench.embedded import bench_embedded
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.hit_rates import measure_hit_rates
-from trivet_deploy.internal.bench.measure import Sample, measure, prepare
+from trivet_deploy.internal.bench.measure import Measurement, measure, prepare
 from trivet_deploy.internal.bench.memory import KINDS, Kind, measure_growth
 from trivet_deploy.internal.bench.proxy import HAPROXY, bench_proxy
 from trivet_deploy.internal.bench.proxy_crowd import bench_crowd
@@ -32,8 +32,8 @@ pytestmark = pytest.mark.release
 needs_redis = pytest.mark.needs("redis-server")
 
 
-def sample(server: str, round_number: int, rate: float, cpu_us: float) -> Sample:
-    return Sample("SET -c 50 -P 1", server, round_number, rate, cpu_us, 0.1, 0.2)
+def sample(server: str, round_number: int, rate: float, cpu_us: float) -> Measurement:
+    return Measurement("SET -c 50 -P 1", server, round_number, rate, cpu_us, 0.1, 0.2)
 
 
 def test_a_ratio_is_taken_within_a_round_and_its_median_over_the_rounds() -> None:
@@ -86,7 +86,9 @@ def test_failovers_of_the_proxy_are_timed() -> None:
 
 def test_each_case_is_compared_with_its_fastest_peer() -> None:
     rates = {"GET": {"node": 80, "a": 160, "b": 100}, "SET": {"node": 80, "a": 5, "b": 10}}
-    samples = [Sample(case, name, 0, rate, 1, 1, 800 / rate) for case in rates for name, rate in rates[case].items()]
+    samples = [
+        Measurement(case, name, 0, rate, 1, 1, 800 / rate) for case in rates for name, rate in rates[case].items()
+    ]
     summaries = summarize(samples, "node", "a", "b")
     assert [(each.peer, each.throughput_ratio.median, each.node_p99_ms, each.redis_p99_ms) for each in summaries] == [
         ("a", 0.5, 10, 5),

@@ -14,4 +14,4 @@ async def test_a_silent_node_is_named_with_the_reason(monkeypatch: pytest.Monkey
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = Address(*listener.getsockname())
         with pytest.raises(view.ClusterProblem, match=f"^{address} does not answer: no reply in time$"):
-            await view.Cluster(address, Options()).settled_view(0)
+            await view.ClusterConnections(address, Options()).settled_view(0)

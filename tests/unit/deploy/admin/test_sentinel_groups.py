@@ -5,7 +5,7 @@ import pytest
 from tests.support.scripted_server import UNKNOWN, scripted
 from trivet_client import Options
 from trivet_deploy.admin.cluster.sentinels import wait_until_watched
-from trivet_deploy.admin.cluster.view import Cluster
+from trivet_deploy.admin.cluster.view import ClusterConnections
 from trivet_deploy.admin.monitoring.servers import find_servers
 from trivet_wire.connection import ErrorReply, encode_request
 
@@ -49,7 +49,7 @@ async def test_other_errors_are_raised():
 async def test_a_new_replica_counts_as_watched():
     warnings = []
     async with sentinel_and_replica(GONE) as server:
-        cluster = Cluster(server.address, Options(), warnings.append)
+        cluster = ClusterConnections(server.address, Options(), warnings.append)
         await wait_until_watched(cluster, [server.address], Options(), server.address)
         await cluster.connection(server.address).close()
     assert warnings == []

@@ -4,13 +4,13 @@ import attrs
 import pytest
 import trio
 
-from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, wait_until_answering, wait_until_ready
+from trivet_deploy.admin.cluster.formation import Member, NotReady, Roster, wait_until_answering, wait_until_ready
 from trivet_deploy.admin.queries.runtime import TRIO
 from trivet_deploy.model.readiness import sentinel_problem
 from trivet_wire.addresses import Address
 
 TIMEOUT_S = 3
-LAYOUT = Layout(tuple(Member(f"node-{port}", Address("127.0.0.1", port)) for port in range(1, 5)), ())
+LAYOUT = Roster(tuple(Member(f"node-{port}", Address("127.0.0.1", port)) for port in range(1, 5)), ())
 
 
 @attrs.frozen

@@ -208,7 +208,7 @@ class Fault:
 
 
 @attrs.frozen
-class Plan:
+class SeedPlan:
     """A piece of the network takes up to `latency_us`, and is divided with the probability `split_chance`."""
 
     seed: int
@@ -226,7 +226,7 @@ class Plan:
     idle_absence: str | None = None
 
 
-def plan_of(seed: int) -> Plan:
+def plan_of(seed: int) -> SeedPlan:
     random = Random(f"{seed} plan")
     plan = _plan_protocol(seed, random) if seed % 3 else _plan_day(seed, random)
     for add in (_add_sessions, _add_work, _add_absence, _add_configuration):
@@ -234,7 +234,7 @@ def plan_of(seed: int) -> Plan:
     return attrs.evolve(plan, faults=tuple(sorted(plan.faults, key=lambda fault: (fault.step, fault.time_ms))))
 
 
-def _add_configuration(plan: Plan, random: Random) -> Plan:
+def _add_configuration(plan: SeedPlan, random: Random) -> SeedPlan:
     shape = plan.shape
     kind = (shape.shards > 0, shape.sentinels, shape.mode == "sync")
     names = [
@@ -247,7 +247,7 @@ def _add_configuration(plan: Plan, random: Random) -> Plan:
     return attrs.evolve(plan, shape=shape, faults=later, duration_ms=plan.duration_ms * shape.time_scale)
 
 
-def _add_work(plan: Plan, random: Random) -> Plan:
+def _add_work(plan: SeedPlan, random: Random) -> SeedPlan:
     if random.random() < 0.15:
         plan = attrs.evolve(plan, faults=(Fault(faults.slow_work, random.getrandbits(32)), *plan.faults))
     return attrs.evolve(plan, heavy_work=random.choice(list(WORKS))) if random.random() < 0.2 else plan
@@ -260,7 +260,7 @@ def _draw_much_data(random: Random) -> list[Fault]:
     return [Fault(much_data.large_values, random.getrandbits(32), random.choice((0, 0, 0, 300))), *slow]
 
 
-def _add_absence(plan: Plan, random: Random) -> Plan:
+def _add_absence(plan: SeedPlan, random: Random) -> SeedPlan:
     """With synchronous replication, an absent replica is no member any more, and must not be promoted."""
     may_fail_over = plan.shape.mode == "async" and (plan.shape.sentinels or plan.shape.shards)
     if may_fail_over and random.random() < 1 / 3:
@@ -268,7 +268,7 @@ def _add_absence(plan: Plan, random: Random) -> Plan:
     return plan
 
 
-def _add_sessions(plan: Plan, random: Random) -> Plan:
+def _add_sessions(plan: SeedPlan, random: Random) -> SeedPlan:
     if plan.shape.mode != "sync" or random.random() < 1 / 3:
         return plan
     chosen = list(plan.faults)
@@ -282,7 +282,7 @@ def _add_sessions(plan: Plan, random: Random) -> Plan:
     return attrs.evolve(plan, faults=tuple(chosen), has_sessions=True)
 
 
-def _plan_day(seed: int, random: Random) -> Plan:
+def _plan_day(seed: int, random: Random) -> SeedPlan:
     (theme,) = random.choices(DAYS, [each.weight for each in DAYS])
     shape = random.choice(theme.shapes)
     storage = random.choice(("everysec", "everysec", "always", *([""] * (shape.mode == "async"))))
@@ -300,10 +300,10 @@ def _plan_day(seed: int, random: Random) -> Plan:
     ):
         chosen.append(Fault(effect, random.getrandbits(32), random.randrange(duration_ms)))
     latency_us = random.choice((500, 2000, 10_000))
-    return Plan(seed, shape, choose_workloads(random, shape), tuple(chosen), latency_us, 0, duration_ms)
+    return SeedPlan(seed, shape, choose_workloads(random, shape), tuple(chosen), latency_us, 0, duration_ms)
 
 
-def _plan_protocol(seed: int, random: Random) -> Plan:
+def _plan_protocol(seed: int, random: Random) -> SeedPlan:
     (theme,) = random.choices(THEMES, [each.weight for each in THEMES])
     shape = random.choice(theme.shapes)
     storage = ("everysec", "everysec", "always", "no", *([""] * 2 if shape.mode == "async" else []))
@@ -329,4 +329,4 @@ def _plan_protocol(seed: int, random: Random) -> Plan:
         time_ms += random.choice((0, DOWN_AFTER_MS, random.randint(0, 2000))) + int(random.expovariate(1 / 80))
         chosen.append(attrs.evolve(draw(effect), time_ms=time_ms % (FAULTS_MS - DOWN_AFTER_MS)))
     latency_us, split_chance = random.choice((500, 2000, 10_000, 30_000)), random.choice((0, 0, 0.05))
-    return Plan(seed, shape, choose_workloads(random, shape), tuple(chosen), latency_us, split_chance)
+    return SeedPlan(seed, shape, choose_workloads(random, shape), tuple(chosen), latency_us, split_chance)

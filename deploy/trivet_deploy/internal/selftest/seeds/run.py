@@ -19,7 +19,7 @@ from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.rules import watch_rules
 from trivet_deploy.internal.selftest.seeds.heavy_work import check_heavy_work
 from trivet_deploy.internal.selftest.seeds.idle_shard import check_idle_shard
-from trivet_deploy.internal.selftest.seeds.plan import Fault, Plan
+from trivet_deploy.internal.selftest.seeds.plan import Fault, SeedPlan
 from trivet_deploy.internal.selftest.seeds.strike import Imposition, Promise, Scene, Strike
 from trivet_deploy.internal.selftest.system import HEALED_LIMIT_MS, System
 from trivet_deploy.servers.simulated_host.machine import BrokenRule, Line, Machine
@@ -41,7 +41,7 @@ _MOVE_LIMIT_MS: Final = 120_000
 class Outcome:
     """`failure` is empty if all checks have passed. `details` has the traceback of an exception behind it."""
 
-    plan: Plan
+    plan: SeedPlan
     failure: str = ""
     details: str = ""
     timeline: list[Line] = attrs.field(factory=list)
@@ -66,7 +66,7 @@ class Outcome:
         return hashlib.sha256(repr((lines, sorted(self.requests.items()))).encode()).hexdigest()[:16]
 
 
-def run_plan(plan: Plan) -> Outcome:
+def run_plan(plan: SeedPlan) -> Outcome:
     outcome = Outcome(plan)
     with System(plan.seed, plan.shape) as system:
         outcome.timeline = system.world.timeline

@@ -22,7 +22,7 @@ CLUSTER: Final = Shape(3, 1, 0, DOWN_AFTER_MS)
 
 
 @attrs.frozen
-class Layout:
+class GroupSpec:
     """The fields mean the same as the arguments of `LocalCluster` and `LocalSentinels`."""
 
     shape: Shape = ONE_NODE
