@@ -12,7 +12,7 @@ From the top layer down:
     model/          what a deployment is: its settings, a sample of its state, and its health
     histories/      the checks of what clients have seen
 
-All of them share calls.py, errors.py, network.py, signals.py and tables.py.
+All of them share calls.py, errors.py, meter.py, network.py, signals.py and tables.py.
 """
 
 import importlib

@@ -5,6 +5,7 @@ disk            a full disk for one server
 clock           a clock of its own for one server
 links           starts the relay in front of all servers, and sends it the `rules`
 relay           that process: `ends` delays a connection, `conversation` refuses its requests and loses its replies
+translation     changes the addresses in replies, for clients in containers
 endpoint        finds the primary for the relay's one address that follows it
 tap             shows the `exchanges` of a connection to chaos(); remote_observer carries them out of the relay
 traffic         sums up what an application does on its connections as `activities`, for drills

@@ -25,7 +25,7 @@ DATA_CATEGORIES += ("json", "search")
 WITHOUT_METHOD = {"scan", "georadius_ro", "georadiusbymember_ro", "migrate", "restore-asking", "pfdebug", "pfselftest"}
 # Deprecated, or for operators.
 WITHOUT_METHOD |= {"json_forget", "json_resp", "json_numpowby", "json_debug_memory", "ft_drop"}
-WITHOUT_METHOD |= {"ft_dump", "ft_config_get", "ft_config_set"}
+WITHOUT_METHOD |= {"ft_dump", "ft_config_get", "ft_config_set", "scandigests"}
 # ft_aggregate_iter() sends these to the cursor's node.
 WITHOUT_METHOD |= {"ft_cursor_read", "ft_cursor_del"}
 

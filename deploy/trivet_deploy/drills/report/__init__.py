@@ -3,6 +3,7 @@
 files       writes the JSON files and the page
 story       writes the page of a test that has failed under chaos()
 junit       writes JUnit XML
+conclusion  the last screen, with one row for each failure
 terminal    tables for the terminal
 tables      the results as rows of text, for terminal and page
 timeline    the events of sentinels, nodes and clients in order
