@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import click
 
-from trivet_deploy.drills.application.probe import RATE, Page, check_url, parse_header
+from trivet_deploy.drills.application.probe import RATE, ProbedPage, check_url, parse_header
 from trivet_deploy.drills.application.runner import Application
 
 _DEFAULT: Final = Application()
@@ -30,7 +30,7 @@ def _line(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -
 
 def _urls(_ctx: click.Context, _parameter: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
     try:
-        for url in (Page.parse(each).url for each in values):
+        for url in (ProbedPage.parse(each).url for each in values):
             check_url(f"http://localhost{url}" if url.startswith("/") else url)
     except ValueError as error:
         raise click.BadParameter(str(error)) from error

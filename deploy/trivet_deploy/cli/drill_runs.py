@@ -17,7 +17,7 @@ from trivet_deploy.cli.drill_plan import (
 )
 from trivet_deploy.drills.checkers.findings import Findings, evaluate
 from trivet_deploy.drills.drill import DrillOptions, run_drill
-from trivet_deploy.drills.progress import Position, Progress
+from trivet_deploy.drills.progress import DrillPosition, Progress
 from trivet_deploy.drills.recording import Recording, target_title
 from trivet_deploy.drills.report.conclusion import print_result_line
 from trivet_deploy.drills.scenarios import Scenario
@@ -42,7 +42,7 @@ def run_drills(
     application = options.application
     for number, each in enumerate(drills, 1):
         outage_s = options.duration_s if each.scenario.has_duration else options.outage_s or 0
-        position = Position(each.name, number, len(drills), fmean(times_s or [outage_s + _OVERHEAD_S]))
+        position = DrillPosition(each.name, number, len(drills), fmean(times_s or [outage_s + _OVERHEAD_S]))
         if not is_quiet:
             console.rule(f"{each.scenario.name} on {target_title(kind.name)}, seed {each.seed}")
             console.print(f"The servers: {kind.explanation}", no_wrap=True, overflow="ellipsis", highlight=False)

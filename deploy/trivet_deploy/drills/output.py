@@ -1,13 +1,15 @@
-"""Finds errors in the output of an application, in any language. They explain a verdict, and never decide it.
+"""Finds errors in the output of an application, in any language. Alone, they never fail a drill.
 
 Languages agree on the shape of a stack trace: a line with the error, and frames that are indented or numbered. Python
 prints the error below its frames, and most others above them.
 """
 
+import json
 import math
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Final
 
 import attrs
@@ -29,6 +31,8 @@ _UNCAUGHT: Final = re.compile(
 )
 _STOPPED_BY_DRILL: Final = re.compile(r"SIGTERM|SystemExit")
 _CLASS: Final = re.compile(r"\b[A-Z]\w+(Error|Exception)[:(].*")
+# The recording cuts long lines, so a JSON log may lack its end.
+_JSON_MESSAGE: Final = re.compile(r'(?i)"(?:msg|message|event|err|error)"\s*:\s*("(?:[^"\\]|\\.)+")')
 _MESSAGE_MAX: Final = 120
 _WORD: Final = re.compile(r"[a-z]{3,}")
 _NUMBER: Final = re.compile(r"\d+")
@@ -58,7 +62,11 @@ def is_uncaught(error: PrintedError) -> bool:
 
 def message_of(line: Line) -> str:
     """Return the beginning of an error, without the time and the logger's name before its class."""
-    text = (found[0] if (found := _CLASS.search(line.text)) else line.text).strip()
+    text = line.text
+    if text.startswith("{"):
+        with suppress(ValueError):
+            text = ": ".join(dict.fromkeys(map(json.loads, _JSON_MESSAGE.findall(text)))) or text
+    text = (found[0] if (found := _CLASS.search(text)) else text).strip()
     return text if len(text) <= _MESSAGE_MAX else f"{text[: _MESSAGE_MAX - 3]}..."
 
 

@@ -40,7 +40,7 @@ _ENTRY_COLORS: Final = {FAULT: "bold red", "+switch-master": "bold green"}
 
 
 @attrs.frozen
-class Position:
+class DrillPosition:
     """A drill among those of one command. Each is expected to take `usual_s`."""
 
     name: str
@@ -71,7 +71,7 @@ class Progress:
     """
 
     def __init__(
-        self, console: Console, is_brief: bool = False, position: Position | None = None, is_quiet: bool = False
+        self, console: Console, is_brief: bool = False, position: DrillPosition | None = None, is_quiet: bool = False
     ) -> None:
         self.is_brief = is_brief
         self._console = console

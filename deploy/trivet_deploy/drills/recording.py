@@ -136,7 +136,7 @@ class RequestCounts:
 
 
 @attrs.frozen
-class Tally:
+class WriteCounts:
     """How often each activity that can write has succeeded until this time, by its text."""
 
     time_s: float
@@ -193,7 +193,7 @@ class TrafficRecord:
     may_end: list[str] = attrs.Factory(list)
     waiters: dict[str, int] = attrs.Factory(dict)
     offset_s: float = 0.0
-    tallies: list[Tally] = attrs.Factory(list)
+    tallies: list[WriteCounts] = attrs.Factory(list)
     has_lost_data: bool = False
 
     @property
@@ -343,9 +343,9 @@ class Recording:
         return msgspec.convert(json.loads(text), cls)
 
 
-def target_title(name: str) -> str:
+def target_title(name: str, otherwise: str = "") -> str:
     """Return what people read in place of a target's name, which the JSON report and JUnit keep."""
-    return {"endpoint": "one address", "proxy": "the proxy"}.get(name.rpartition("-with-")[2], name)
+    return {"endpoint": "one address", "proxy": "the proxy"}.get(name.rpartition("-with-")[2], otherwise or name)
 
 
 def shard_of(slot: int, shards: Sequence[tuple[int, int]]) -> int:

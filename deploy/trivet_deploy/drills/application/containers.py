@@ -1,5 +1,6 @@
 """What an application in Docker's containers needs: an address at which it reaches this machine, and a certain end."""
 
+import re
 import socket
 import subprocess
 from collections.abc import AsyncIterator, Collection
@@ -12,6 +13,7 @@ import trio
 from trivet_deploy.errors import LocalServerError
 
 _TIMEOUT_S: Final = 60.0
+_ADDRESS: Final = re.compile(r"[\w.-]+:\d+(?![\w@])")
 _INTERFACE: Final = '{{index .Options "com.docker.network.bridge.name"}}'
 
 
@@ -31,8 +33,8 @@ def bridge_address() -> str:
 
 
 @asynccontextmanager
-async def containers_ended(variables: Collection[str]) -> AsyncIterator[None]:
-    """At the end, kill the containers that have started during the block with one of these `NAME=VALUE`.
+async def containers_ended(values: Collection[str]) -> AsyncIterator[None]:
+    """At the end, kill the containers that have started meanwhile with a `HOST:PORT` of `values` in any variable.
 
     Containers are no children of `docker run` or Compose, and so outlive them. They are not removed, because they can
     hold the user's data.
@@ -42,7 +44,7 @@ async def containers_ended(variables: Collection[str]) -> AsyncIterator[None]:
         yield
     finally:
         with trio.CancelScope(shield=True):
-            await trio.to_thread.run_sync(_kill_new, earlier, set(variables))
+            await trio.to_thread.run_sync(_kill_new, earlier, set(_ADDRESS.findall(" ".join(values))))
 
 
 def _running() -> set[str] | None:
@@ -51,12 +53,12 @@ def _running() -> set[str] | None:
     return None
 
 
-def _kill_new(earlier: set[str] | None, variables: set[str]) -> None:
+def _kill_new(earlier: set[str] | None, addresses: set[str]) -> None:
     for container in () if earlier is None else (_running() or set()) - earlier:
         # It may have ended meanwhile.
         with suppress(LocalServerError):
             found = _docker("inspect", "--format", "{{range .Config.Env}}{{println .}}{{end}}", container)
-            if variables.intersection(found.splitlines()):
+            if addresses.intersection(_ADDRESS.findall(found)):
                 _docker("kill", container)
 
 

@@ -1,19 +1,30 @@
 """Keeps passwords and tokens out of a recording, and so out of the terminal and all reports."""
 
 import re
+from base64 import b64decode
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
-from urllib.parse import quote, unquote, unquote_plus
+from contextlib import suppress
+from typing import Any, Final, TypeVar, cast
+from urllib.parse import quote, quote_plus, unquote, unquote_plus
 
-_SECRET_NAME: Final = re.compile(r"(?i)auth|token|key|secret|sess|pass|pwd|sig|jwt|credential|^(sid|code|otp)$")
+import attrs
+
+# The short names count only at the end of a word, unlike in `author`, `keyword`, `passenger` and `design`.
+_SECRET_NAME: Final = re.compile(
+    r"(?i:token|secret|session|sessid|passw|passphrase|passcode|pwd|signature|jwt|credential|authori[sz]|authentic)"
+    r"|(?i:auth|keys?|pass|sess|sig)(?![a-z])|^(?i:sid|code|otp)$"
+)
 # Whatever its name is, a long word of letters and digits is no parameter that a reader needs.
 _TOKEN: Final = re.compile(r"(?=.*\d)(?=.*[A-Za-z])[\w%.~+/=-]{16,}")
 _IN_QUERY: Final = re.compile(r"(?<=[?&])([^\s=&#?]+)=([^\s&#\"']+)")
 _IN_JSON: Final = re.compile(r'"([^"]+)"\s*:\s*"([^"]+)"')
+_IN_HEADER: Final = re.compile(r'(\w+)="?([^\s",;]+)')
 # Hiding a shorter value, such as that of the cookie `consent=true`, would garble the application's output.
 _LENGTH_MIN: Final = 6
 # No ordinary word contains a secret of this length by chance.
 _UNIQUE_LENGTH: Final = 12
+
+_Data = TypeVar("_Data")
 
 
 def secrets_in(headers: Sequence[tuple[str, str]], urls: Iterable[str], bodies: Iterable[str]) -> set[str]:
@@ -25,19 +36,48 @@ def secrets_in(headers: Sequence[tuple[str, str]], urls: Iterable[str], bodies: 
     found |= {decode(each) for each in found for decode in (unquote, unquote_plus)}
     # A signed cookie has the session's ID, which becomes a key, before its signature.
     found |= {part for each in found for part in re.split("[.:|]", each) if len(part) >= _UNIQUE_LENGTH}
-    return {each for each in found if len(each) >= _LENGTH_MIN}
+    return with_url_forms(each for each in found if len(each) >= _LENGTH_MIN)
+
+
+def with_url_forms(secrets: Iterable[str]) -> set[str]:
+    """Return the secrets, and the forms that they have in a URL."""
+    plain = set(secrets)
+    return plain | {encode(each, safe="", errors="surrogateescape") for each in plain for encode in (quote, quote_plus)}
 
 
 def masked(text: str, secrets: Iterable[str]) -> str:
-    """Hide the secrets, also in the form that they have in a URL, and those in the query of any URL.
-
-    A short secret is hidden only where it stands as a word of its own.
-    """
+    """Hide the secrets, and those in the query of any URL. A short one is hidden only as a word of its own."""
     for secret in sorted(secrets, key=len, reverse=True):
-        for form in map(re.escape, (quote(secret, safe="", errors="surrogateescape"), secret)):
-            pattern = form if len(secret) >= _UNIQUE_LENGTH else rf"(?<![A-Za-z0-9]){form}(?![A-Za-z0-9])"
-            text = re.sub(pattern, "***", text)
+        form = re.escape(secret)
+        text = re.sub(form if len(secret) >= _UNIQUE_LENGTH else rf"(?<![A-Za-z0-9]){form}(?![A-Za-z0-9])", "***", text)
     return _IN_QUERY.sub(lambda pair: f"{pair[1]}=***" if _is_secret(pair[1], pair[2]) else pair[0], text)
+
+
+def without_cookies(data: _Data, pairs: Iterable[str]) -> _Data:
+    """Return a part of a recording without the long values of these cookies.
+
+    An application uses a new session before a probe gets its cookie, so this can only be done afterwards. Each value
+    gets a number, because the checkers count different keys.
+    """
+    found = (each for each in secrets_in([("Cookie", pair) for pair in pairs], [], []) if len(each) >= _UNIQUE_LENGTH)
+    if not (secrets := sorted(found, key=len, reverse=True)):
+        return data
+    pattern, numbers = re.compile("|".join(map(re.escape, secrets))), dict[str, int]()
+
+    def hidden(value: Any) -> Any:
+        if type(value) is str:
+            return pattern.sub(lambda match: f"***{numbers.setdefault(match[0], len(numbers) + 1)}", value)
+        if type(value) in (list, tuple):
+            return type(value)(map(hidden, value))
+        if isinstance(value, dict):
+            return {hidden(key): hidden(each) for key, each in value.items()}
+        if attrs.has(type(value)):
+            return attrs.evolve(
+                value, **{name: hidden(each) for name, each in attrs.asdict(value, recurse=False).items()}
+            )
+        return value
+
+    return cast("_Data", hidden(data))
 
 
 def _is_secret(name: str, value: str) -> bool:
@@ -50,3 +90,9 @@ def _in_headers(headers: Sequence[tuple[str, str]]) -> Iterator[str]:
             yield from (each.partition("=")[2].strip(' "') for each in value.split(";"))
         elif name.lower() not in ("host", "content-type", "accept"):
             yield from (word for word in value.split()[-1:] if _is_secret(name, word))
+            yield from (word for part, word in _IN_HEADER.findall(value) if _is_secret(part, word))
+            if value.lower().startswith("basic "):
+                with suppress(ValueError):
+                    user, _, password = b64decode(value.split()[-1]).decode().partition(":")
+                    # Some services take their key in place of the user.
+                    yield from (user, password) if not password or _TOKEN.fullmatch(user) else (password,)

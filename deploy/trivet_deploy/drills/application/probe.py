@@ -22,7 +22,7 @@ import h11
 import trio
 
 from trivet_deploy.drills.application.cookies import Cookies
-from trivet_deploy.drills.application.masking import masked
+from trivet_deploy.drills.application.masking import masked, secrets_in
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import NO_RESPONSE, ApplicationRecord, Probe
 from trivet_wire.host.certificates import trusting_context
@@ -44,7 +44,7 @@ _TRACED_MAX: Final = 10
 
 
 @attrs.frozen
-class Page:
+class ProbedPage:
     """What a probe requests. `url` can be only a path."""
 
     url: str
@@ -52,17 +52,17 @@ class Page:
     body: str = attrs.field(default="", repr=False)
 
     @classmethod
-    def parse(cls, text: str) -> "Page":
+    def parse(cls, text: str) -> "ProbedPage":
         """Read `URL`, `METHOD URL` or `METHOD URL BODY`."""
         found = _WITH_METHOD.fullmatch(text)
         return cls(found[2], found[1], found[3] or "") if found else cls(text)
 
 
-def named_pages(texts: Iterable[str], secrets: Collection[str]) -> dict[str, tuple[str, Page]]:
+def named_pages(texts: Iterable[str], secrets: Collection[str]) -> dict[str, tuple[str, ProbedPage]]:
     """Return for each text a page, and its name in reports, which has neither a body nor a secret."""
     pages, counts = {}, Counter[str]()
     for text in dict.fromkeys(texts):
-        page = Page.parse(text)
+        page = ProbedPage.parse(text)
         name = masked(page.url if page.method == "GET" else f"{page.method} {page.url}", secrets)
         counts[name] += 1
         pages[text] = name if counts[name] == 1 else f"{name} ({counts[name]})", page
@@ -106,13 +106,21 @@ class Browser:
     """Sends `headers` with each request, and the cookies that it has got. Those replace given ones of the same name."""
 
     def __init__(self, timeout_s: float, headers: Sequence[tuple[str, str]] = ()) -> None:
+        self.received_cookies: set[str] = set()
         self._timeout_s = timeout_s
+        self._given = headers
         self._headers = [(name, value) for name, value in headers if name.lower() != "cookie"]
         given = ";".join(value for name, value in headers if name.lower() == "cookie")
         # Headers are bytes, which Latin-1 keeps as they are.
         self._cookies = Cookies(given.encode().decode("latin-1"))
 
-    async def request(self, page: Page) -> Response:
+    async def request(self, page: ProbedPage) -> Response:
+        """Return the response. Its error can quote the server, and so hides the secrets of the request."""
+        response = await self._attempt(page)
+        secrets = secrets_in(self._given, [page.url], [page.body]) if response.error else ()
+        return Response(response.status, masked(response.error, secrets))
+
+    async def _attempt(self, page: ProbedPage) -> Response:
         try:
             with trio.fail_after(self._timeout_s):
                 return await self._request(page)
@@ -127,7 +135,7 @@ class Browser:
             text = os.strerror(cause.errno) if isinstance(cause, ConnectionError) and cause.errno else cause
             return Response(0, f"{type(cause).__name__}: {text}")
 
-    async def _request(self, page: Page) -> Response:
+    async def _request(self, page: ProbedPage) -> Response:
         parts, http, body = urlsplit(page.url), h11.Connection(h11.CLIENT), os.fsencode(page.body)
         target = quote((parts.path or "/") + (f"?{parts.query}" if parts.query else ""), safe=string.punctuation)
         own = {"host": parts.netloc.encode("idna").decode(), "accept-encoding": "identity", "connection": "close"}
@@ -160,6 +168,7 @@ class Browser:
         for name, value in head.headers:
             if name == b"set-cookie":
                 self._cookies.receive(value.decode("latin-1"), *place, time.time())
+                self.received_cookies.add(value.decode("latin-1").partition(";")[0])
         error = f"HTTP {head.status_code} {head.reason.decode('latin-1')}".strip()
         return Response(head.status_code, error if head.status_code >= HTTPStatus.BAD_REQUEST else "")
 
@@ -199,7 +208,7 @@ class Prober:
     """
 
     def __init__(
-        self, pages: Mapping[str, Page], browser: Browser, recorder: Recorder, record: ApplicationRecord
+        self, pages: Mapping[str, ProbedPage], browser: Browser, recorder: Recorder, record: ApplicationRecord
     ) -> None:
         self.origin = ""
         self.count_requests: Callable[[], Awaitable[int]] | None = None

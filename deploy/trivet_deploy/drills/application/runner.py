@@ -5,6 +5,7 @@ probing()   sends probes and runs the load while the scenario runs, and while th
 recovered() waits until it works again, while the drill keeps a fault
 settle()    looks at it once more, when all servers are back
 finish()    stops the command and runs the check
+hide_cookies() masks those that the probes have got, when the recording is complete
 """
 
 import math
@@ -18,8 +19,8 @@ import trio
 
 from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_deploy.drills.application.containers import containers_ended
-from trivet_deploy.drills.application.masking import masked, secrets_in
-from trivet_deploy.drills.application.probe import Browser, Page, Prober, named_pages
+from trivet_deploy.drills.application.masking import masked, secrets_in, with_url_forms, without_cookies
+from trivet_deploy.drills.application.probe import Browser, ProbedPage, Prober, named_pages
 from trivet_deploy.drills.application.shell import ShellCommand, run_in_shell
 from trivet_deploy.drills.application.watcher import BRIEF_LEARN_S, OWN_NAME, Watcher
 from trivet_deploy.drills.checkers.application import ending, has_failed
@@ -81,8 +82,8 @@ class Application:
     docker_bridge: bool = False
 
     @property
-    def pages(self) -> list[Page]:
-        return [Page.parse(text) for text in (*self.probe, *self.must_work)]
+    def pages(self) -> list[ProbedPage]:
+        return [ProbedPage.parse(text) for text in (*self.probe, *self.must_work)]
 
     @property
     def urls(self) -> list[str]:
@@ -110,7 +111,9 @@ class ApplicationRunner:
         self._has_budget = recorder.recording.has_budget
         self._calm_s = CALM_S if self._has_budget else 0.0
         tokens = secrets_in(application.probe_headers, application.urls, [page.body for page in application.pages])
-        self._secrets = tokens | {key for each in target.processes if (key := target.options_of(each).password)}
+        self._secrets = tokens | with_url_forms(
+            key for each in target.processes if (key := target.options_of(each).password)
+        )
         pages = named_pages([*application.probe, *application.must_work], tokens)
         self._names = [name for name, _ in pages.values()]
         self._record = ApplicationRecord(
@@ -119,8 +122,8 @@ class ApplicationRunner:
             probe_rate=application.probe_rate,
             probe_timeout_s=application.probe_timeout_s,
         )
-        browser = Browser(application.probe_timeout_s, application.probe_headers)
-        self._prober = Prober(dict(pages.values()), browser, recorder, self._record)
+        self._browser = Browser(application.probe_timeout_s, application.probe_headers)
+        self._prober = Prober(dict(pages.values()), self._browser, recorder, self._record)
         self._variables: dict[str, str] = {}
         self._command: ShellCommand | None = None
         self._exited = trio.Event()
@@ -164,9 +167,9 @@ class ApplicationRunner:
                 self._variables["PORT"] = str(port)
                 self._prober.origin = f"http://{LOOPBACK}:{port}"
             variables = await self._environment()
-            # With --on, other containers than the application's have these addresses too.
-            if self._application.uses_docker and self._target.has_relay:
-                addresses = [f"{name}={variables[name]}" for name in ADDRESS_VARIABLES if name in variables]
+            # With --on or a port that the user has chosen, other containers can have these addresses too.
+            if self._application.uses_docker and self._target.has_relay and not self._target.has_chosen_ports:
+                addresses = [variables[name] for name in ADDRESS_VARIABLES if name in variables]
                 await stack.enter_async_context(containers_ended(addresses))
             has_connected = await self._connection_test(stack)
             async with (
@@ -250,6 +253,11 @@ class ApplicationRunner:
             if check.status in _NOT_STARTED:
                 raise CannotRun(_with_output(f"the check {ending(check)}, so it has not started", check))
         await self._stop()
+
+    def hide_cookies(self) -> None:
+        recording = self._recorder.recording
+        parts = recording.application, recording.events
+        recording.application, recording.events = without_cookies(parts, self._browser.received_cookies)
 
     @property
     def _probe_pause_s(self) -> float:

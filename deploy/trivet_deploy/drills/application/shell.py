@@ -30,6 +30,8 @@ eval "shift; $1"
 # waits ten seconds or more itself. SIGKILL would leave them running.
 _STOP_ROUNDS_S: Final = (10.0, 5.0)
 _STOP_INTERVAL_S: Final = 0.1
+# A look at all processes takes a few milliseconds. Most children begin early, so the pauses grow to this length.
+_LOOK_PAUSE_MAX_S: Final = 1.0
 # A process that has left the group can keep the output open.
 _OUTPUT_TIMEOUT_S: Final = 2.0
 _LINE_BYTES_MAX: Final = 2000
@@ -76,12 +78,29 @@ class ShellCommand:
         await self._process.stdin.aclose()
         await self.wait()
 
+    async def follow(self, scope: trio.CancelScope) -> None:
+        """Keep noting the descendants. One that has left the session cannot be found after its parent's end."""
+        pause_s = _STOP_INTERVAL_S
+        with scope:
+            while True:
+                await trio.sleep(pause_s)
+                self._parents()
+                pause_s = min(1.5 * pause_s, _LOOK_PAUSE_MAX_S)
+
     def _parents(self) -> dict[psutil.Process, int]:
         """Return the command's living processes, each with its parent's ID. A child can have left the session."""
         for pid in psutil.pids():
             with suppress(OSError, psutil.Error):
-                if pid and os.getsid(pid) == self._process.pid and (member := psutil.Process(pid)) not in self._known:
-                    self._known |= {member, *member.children(recursive=True)}
+                if pid and os.getsid(pid) == self._process.pid:
+                    self._known.add(psutil.Process(pid))
+        living = self._living()
+        self._known, pids = set(living), {each.pid for each in living}
+        for root in (each for each, parent in living.items() if parent not in pids):
+            with suppress(psutil.Error):
+                self._known.update(root.children(recursive=True))
+        return self._living()
+
+    def _living(self) -> dict[psutil.Process, int]:
         parents = {}
         for each in self._known:
             with suppress(psutil.Error):
@@ -108,9 +127,12 @@ async def run_in_shell(
     running = ShellCommand(process)
     async with process.stdout, trio.open_nursery() as nursery:
         nursery.start_soon(_read_lines, process.stdout, add_line, running.output_ended)
+        following = trio.CancelScope()
+        nursery.start_soon(running.follow, following)
         try:
             yield running
         finally:
+            following.cancel()
             with trio.CancelScope(shield=True):
                 await running.stop()
             nursery.cancel_scope.deadline = trio.current_time() + _OUTPUT_TIMEOUT_S

@@ -27,7 +27,7 @@ from trivet_deploy.drills.checkers.availability import OUTAGE_MIN_S
 from trivet_deploy.drills.checkers.comparison import Comparison, is_due, is_refused, is_steady, is_waiting, may_end
 from trivet_deploy.drills.checkers.excess import multiplied_writes
 from trivet_deploy.drills.recorder import Recorder
-from trivet_deploy.drills.recording import NOTE, Gap, RequestCounts, Tally, TrafficRecord, Wait
+from trivet_deploy.drills.recording import NOTE, Gap, RequestCounts, TrafficRecord, Wait, WriteCounts
 from trivet_deploy.faults.activities import Activity, ActivityId, Work
 from trivet_deploy.faults.links import Links
 from trivet_deploy.faults.traffic import REDIRECTIONS, Summary, WatchedServers
@@ -230,7 +230,7 @@ class Watcher:
         for each in summary.activities:
             if each.work in (Work.WRITES, Work.SCRIPTS):
                 writes[each.text] += each.successes
-        self.record.tallies.append(Tally(self._drill_time_s(summary.time_s), dict(writes)))
+        self.record.tallies.append(WriteCounts(self._drill_time_s(summary.time_s), dict(writes)))
 
     def _expect(self, ports: Collection[int | None]) -> None:
         record = self.record

@@ -15,7 +15,7 @@ import attrs
 
 from trivet_deploy.drills.checkers.availability import Outage, unavailable_s
 from trivet_deploy.drills.checkers.causes import cause_in
-from trivet_deploy.drills.checkers.comparison import Comparison, Loss
+from trivet_deploy.drills.checkers.comparison import DATA_MAY_BE_GONE, Comparison, Loss
 from trivet_deploy.drills.checkers.excess import excesses
 from trivet_deploy.drills.checkers.responses import Responses, UrlResult
 from trivet_deploy.drills.output import find_errors, is_uncaught, likely_error, message_of
@@ -82,7 +82,7 @@ class Judgement:
     slower_rate     a rate of probes that the application's limit permits, if they have exceeded it
     outage_ended_s  when it could reach working servers again
     own_error       the error that it has printed when it failed, or else the code of the reply after which it stopped
-    excesses        the words for a "but" about traffic beyond the usual; `notes` has the figures
+    excesses        the figures of traffic beyond the usual, by the words that follow "but"
     """
 
     result: Result
@@ -104,7 +104,7 @@ class Judgement:
     slower_rate: float | None = None
     outage_ended_s: float | None = None
     own_error: str | None = None
-    excesses: list[str] = attrs.Factory(list)
+    excesses: dict[str, str] = attrs.Factory(dict)
 
 
 def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
@@ -117,7 +117,7 @@ def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
         ended_s = max([recording.fault_s or 0, *(each.until_s(recording.ended_s) for each in later)])
     responses, traffic = Responses(recording, application, ended_s), application.traffic
     wait = traffic.wait if traffic is not None and traffic.expected else None
-    missing = Comparison(traffic, wait).missing() if traffic and wait else []
+    missing = _unexcused(application.run, traffic, wait) if traffic and wait else []
     result, failures, cause = _decide(recording, application, responses, missing, ended_s)
     own_error = _own_error(recording, application, missing) if result is Result.FAILED else None
     advice = cause_in(recording.scenario, cause, own_error)
@@ -135,17 +135,33 @@ def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
         cause,
         explanation,
         remedy,
-        remarks=[*responses.pointless(), *(responses.untested() if recording.has_budget else ())],
+        remarks=[
+            *_ignored_commands(application),
+            *responses.excused(),
+            *responses.pointless(),
+            *(responses.untested() if recording.has_budget else ()),
+        ],
         urls=responses.urls,
         notes=notes,
         slower_rate=slower_rate,
         outage_ended_s=ended_s,
         own_error=own_error,
-        excesses=[*excess] if result is Result.PASSED else [],
+        excesses=excess if result is Result.PASSED else {},
     )
     if traffic is None or wait is None:
         return judgement
     return _with_traffic(judgement, recording, traffic, missing, unavailable_s(later, traffic.shard, recording.ended_s))
+
+
+def _unexcused(run: CommandRecord | None, traffic: TrafficRecord, wait: Wait) -> list[Loss]:
+    """Return the work that is missing. An empty server does not excuse work that a crash has ended."""
+    crashes = [each for each in find_errors(run.output) if is_uncaught(each)] if run else []
+    return [
+        each
+        for each in Comparison(traffic, wait).losses()
+        if each.excuse is None
+        or (each.excuse == DATA_MAY_BE_GONE and likely_error(crashes, _missing(each, wait, traffic.offset_s).stopped_s))
+    ]
 
 
 def _decide(
@@ -254,6 +270,12 @@ def _command_failures(application: ApplicationRecord, fault_s: float | None) -> 
             yield f"the {name} {ending(command)}" + (" before the first fault" if is_early else "")
 
 
+def _ignored_commands(application: ApplicationRecord) -> Iterator[str]:
+    for name, command in application.commands.items() if application.has_lost_data else ():
+        if command is not application.run and has_failed(command):
+            yield f"The {name} {ending(command)}, which the empty server may explain."
+
+
 def _why_spared(traffic: TrafficRecord) -> str:
     if traffic.expected:
         return "it had no request or reply for the fault to strike. Keep it busy during the drill"
@@ -272,11 +294,9 @@ def _with_traffic(
     spared = [f"The fault has not reached its {untested}. --key chooses another shard."] if untested else []
     # The standard drill has several faults, which break different nodes.
     remarks, notes = ([], spared) if recording.has_budget else (spared, [])
-    # On an empty server, other work is no surprise.
-    (notes if traffic.has_lost_data else remarks).extend(_remarks(traffic, wait))
     return attrs.evolve(
         judgement,
-        remarks=[*judgement.remarks, *remarks],
+        remarks=[*judgement.remarks, *remarks, *_remarks(traffic, wait, missing)],
         notes=[*judgement.notes, *notes],
         has_recovered=not missing,
         outage_s=sum(end_s - start_s for start_s, end_s in outage_periods(traffic)),
@@ -294,13 +314,14 @@ def _missing(loss: Loss, wait: Wait, offset_s: float) -> Missing:
     return Missing(loss.text, round(stopped_s + offset_s, 3), loss.rule.name, loss.rule.reason)
 
 
-def _remarks(traffic: TrafficRecord, wait: Wait) -> Iterator[str]:
-    losses = Comparison(traffic, wait).losses()
+def _remarks(traffic: TrafficRecord, wait: Wait, missing: Sequence[Loss]) -> Iterator[str]:
+    losses = [each for each in Comparison(traffic, wait).losses() if each not in missing]
     for excuse in sorted({each.excuse for each in losses if each.excuse}):
         yield f"Its {_listed(each.text for each in losses if each.excuse == excuse)} did not return: {excuse}."
-    if new := Comparison(traffic, attrs.evolve(wait, summary=traffic.final)).new_work():
-        advice = "" if traffic.has_lost_data else " If that also runs without a fault, raise --learn."
-        yield f"Not tested, because first seen after the fault: {activities_text(new)}.{advice}"
+    # On an empty server, other work is no surprise.
+    if not traffic.has_lost_data and (new := Comparison(traffic, attrs.evolve(wait, summary=traffic.final)).new_work()):
+        advice = "If that also runs without a fault, raise --learn."
+        yield f"Not tested, because first seen after the fault: {activities_text(new)}. {advice}"
     if len(traffic.before.activities) > ACTIVITIES_MAX:
         yield f"It has more than {ACTIVITIES_MAX} activities. The others were compared only by their kind."
 
@@ -345,11 +366,23 @@ def _cause(application: ApplicationRecord, responses: Responses, missing: Sequen
     if telling := [each for each in causes if each not in _SILENT]:
         return telling[0]
     # Commands are also missing if the application no longer gets as far as sending them.
-    if cause := responses.cause_of_lasting_errors() or min(causes, key=_SILENT.index, default=None):
-        return "stays-away" if cause == "gave-up" and _stays_away(application, responses, missing) else cause
+    if cause := responses.cause_of_lasting_errors() or _cause_without_sign(application, responses, missing, causes):
+        return cause
     if application.check is not None and has_failed(application.check) and (cause := _cause_of_wrong_data(final)):
         return cause
     return (responses.cause_of_hangs() or responses.cause_of_errors()) if any(responses.failures()) else None
+
+
+def _cause_without_sign(
+    application: ApplicationRecord, responses: Responses, missing: Sequence[Loss], causes: Sequence[str]
+) -> str | None:
+    """Return the cause if work is only silent, or if a page keeps failing although Redis answers."""
+    traffic = application.traffic or TrafficRecord()
+    is_away = traffic.wait is not None and not Comparison(traffic, traffic.wait).has_any_work()
+    if traffic.has_lost_data and not is_away and any(each.recovery_s is None for each in responses.urls):
+        return "lost-data"
+    cause = min(causes, key=_SILENT.index, default=None)
+    return "stays-away" if cause == "gave-up" and is_away and _stays_away(application, responses, missing) else cause
 
 
 def _lacks_data(activity: Activity) -> bool:

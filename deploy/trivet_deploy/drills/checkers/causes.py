@@ -105,8 +105,8 @@ CAUSES: Final = {
     ),
     "lost-data": Cause(
         "needs what the empty server lacks",
-        "Create groups and indexes again.",
-        "it gets errors because the server has returned without its consumer groups, indexes or functions",
+        "Create it again, or --set appendonly=yes.",
+        "it gets errors because the server has returned without its keys, consumer groups, indexes or functions",
         "Create them again after an error such as NOGROUP. If your server keeps its data, add --set appendonly=yes.",
     ),
     "repeated-write": Cause(
@@ -181,7 +181,7 @@ _IN_SCENARIO: Final = {
     ("endpoint-read-only", "old-primary"): attrs.evolve(
         CAUSES["old-primary"],
         hint="Close a connection after READONLY.",
-        remedy="Close a connection that answers READONLY, or limit the age of connections. "
+        remedy="Close a connection that answers READONLY. "
         "If your address closes connections at a failover, add --skip endpoint-read-only.",
     ),
     ("kill-seed-node", "dead-node"): attrs.evolve(

@@ -48,8 +48,10 @@ _PHASE_SLOWDOWN: Final = 2
 _TAKER_IDLE_S: Final = 2.0
 # The rate of jobs varies with the machine's load, but falls below this share if a third of the workers are gone.
 _RATE_SHARE: Final = 0.7
-_WILDCARD: Final = re.compile(r"[?[]")
+# What `*` can stand for in another pattern: a token in base64, but no further part of a key.
+_TOKEN: Final = r"[\w+/=*-]*"
 _WORD: Final = re.compile(r"[A-Za-z*]+")
+DATA_MAY_BE_GONE: Final = "the data that it needs may be gone"
 
 _Found = TypeVar("_Found")
 
@@ -158,6 +160,9 @@ class Comparison:
             return False
         return activity.asked_s > wait.since_s and not is_refused(activity, wait.summary.time_s)
 
+    def has_any_work(self) -> bool:
+        return any(self.works(each) for each in self.latest.values() if each.work is not Work.PINGS)
+
     def is_due(self, rhythm: Rhythm) -> bool:
         return is_due(rhythm, self.traffic.watched_s, self.wait.timeout_s)
 
@@ -231,12 +236,13 @@ def renamed(case: Case) -> bool:
 def _is_alike(first: Activity, second: Activity) -> bool:
     """Return whether the two differ only in their shards, or in how much of an ID has become `*`.
 
-    A random token can begin like a word. So `sess:VKLP_*` is one of `sess:*`.
+    A random token can begin like a word. So `sess:VKLP_*` is one of `sess:*`, but `sess:*:error` is not.
     """
     if (first.work, first.command, first.database) != (second.work, second.command, second.database):
         return False
     general, special = sorted((first.name, second.name), key=len)
-    return general == special or ("*" in special and fnmatchcase(special, _WILDCARD.sub(r"[\g<0>]", general)))
+    pattern = _TOKEN.join(map(re.escape, re.split(r"\*+", general)))
+    return general == special or ("*" in special and bool(re.fullmatch(pattern, special)))
 
 
 def _is_renamed(old: Activity, new: Activity) -> bool:
@@ -354,7 +360,7 @@ EXCUSES: Final = (
     Rule("rare", rare, "too rare to judge"),
     Rule("full-cache", full_cache, "the cache no longer misses"),
     Rule("next-phase", next_phase, "other work has followed"),
-    Rule("lost-data", lost_data, "the data that it needs may be gone"),
+    Rule("lost-data", lost_data, DATA_MAY_BE_GONE),
 )
 # These losses do not rest on silence, and so have no excuse.
 _FACTS: Final = (kept_replica, lost_setting)

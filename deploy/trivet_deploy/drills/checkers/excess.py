@@ -7,14 +7,16 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
 
-from trivet_deploy.drills.recording import ApplicationRecord, Probe, Tally
+from trivet_deploy.drills.recording import ApplicationRecord, Probe, WriteCounts
 from trivet_deploy.faults.traffic import REDIRECTIONS, Summary
 
-# The failed attempts a second that pauses can explain: those of a few threads, a few for each usual request or blocked
-# connection, and the ten retries that clients have by default for each probe, because probes do not wait for them.
+# The failed attempts a second that pauses can explain: those of a few threads, a few for each usual request, or the ten
+# retries that clients have by default for each probe, and a margin. These overlap, so only the largest counts.
 _ATTEMPTS_OF_THREADS: Final = 50
 _ATTEMPTS_PER_REQUEST: Final = 5
-_ATTEMPTS_PER_PROBE: Final = 10
+_ATTEMPTS_PER_PROBE: Final = 14
+# Each connection that has blocked or subscribed tries beside them.
+_ATTEMPTS_PER_WAITER: Final = 10
 # Twice the writes, less the probes and writes that fall on different sides of a period's end.
 _GROWTH: Final = 1.6
 # Fewer writes give no reliable rate. More for each probe come from a loop, whose rate varies with the machine's load.
@@ -36,10 +38,8 @@ def hasty_retries(application: ApplicationRecord) -> str | None:
     before, after = traffic.before, traffic.wait.summary
     attempts, seconds = _failures(after) - _failures(before), max(1.0, after.time_s - before.time_s)
     usual_rate = (before.successes + _failures(before)) / max(1.0, traffic.watched_s)
-    explained = (
-        _ATTEMPTS_OF_THREADS
-        + _ATTEMPTS_PER_REQUEST * (usual_rate + sum(traffic.waiters.values()))
-        + _ATTEMPTS_PER_PROBE * (application.probe_rate or 0)
+    explained = _ATTEMPTS_PER_WAITER * sum(traffic.waiters.values()) + max(
+        _ATTEMPTS_OF_THREADS, _ATTEMPTS_PER_REQUEST * usual_rate, _ATTEMPTS_PER_PROBE * (application.probe_rate or 0)
     )
     if attempts <= explained * seconds:
         return None
@@ -61,7 +61,7 @@ def multiplied_writes(application: ApplicationRecord) -> str | None:
     for activity in traffic.expected:
         text = activity.text
         # Work that has begun late shows its rate only from then on.
-        first = start if start.writes.get(text) else Tally(activity.first_s + traffic.offset_s, {text: 0})
+        first = start if start.writes.get(text) else WriteCounts(activity.first_s + traffic.offset_s, {text: 0})
         if fault.writes.get(text, 0) - first.writes[text] < _WRITES_MIN:
             continue
         usual = _per_probe(text, probes, first, fault)
@@ -81,11 +81,11 @@ def _failures(summary: Summary) -> int:
     return errors + summary.unanswered + summary.turned_away
 
 
-def _probe_rate(probes: Sequence[Probe], first: Tally, last: Tally) -> float:
+def _probe_rate(probes: Sequence[Probe], first: WriteCounts, last: WriteCounts) -> float:
     count = sum(first.time_s < each.ended_s <= last.time_s for each in probes)
     return count and count / (last.time_s - first.time_s)
 
 
-def _per_probe(text: str, probes: Sequence[Probe], first: Tally, last: Tally) -> float:
+def _per_probe(text: str, probes: Sequence[Probe], first: WriteCounts, last: WriteCounts) -> float:
     rate = _probe_rate(probes, first, last)
     return rate and (last.writes[text] - first.writes[text]) / (last.time_s - first.time_s) / rate

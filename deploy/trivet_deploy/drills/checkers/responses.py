@@ -33,7 +33,7 @@ _REDIRECTS: Final = frozenset([301, 302, 303, 307, 308])
 
 
 @attrs.frozen
-class Phase:
+class ProbeFigures:
     """The probes of a URL in one phase. `errors` are counted by their texts. The delays include failed probes."""
 
     probes: int
@@ -51,15 +51,15 @@ class UrlResult:
     """`recovery_s` is the time from the end of the outage until no probe failed or was slow, or None for never."""
 
     url: str
-    before: Phase
-    during: Phase
-    after: Phase
+    before: ProbeFigures
+    during: ProbeFigures
+    after: ProbeFigures
     recovery_s: float | None
     hangs: int
     unrelated_errors: list[str]
 
     @property
-    def phases(self) -> dict[str, Phase]:
+    def phases(self) -> dict[str, ProbeFigures]:
         return {"before": self.before, "during": self.during, "after": self.after}
 
 
@@ -162,6 +162,14 @@ class Responses:
             elif url in application.without_redis and url not in application.must_work:
                 yield f"{url} has answered without asking Redis. Probe a page that uses Redis, or use --must-work."
 
+    def excused(self) -> Iterator[str]:
+        """Yield a sentence for each URL that has begun to redirect or to answer 4xx, and has not failed for it."""
+        for url, probes in self._by_url.items() if self._application.has_lost_data else ():
+            usual = {each.status for each in probes if each.ended_s < self._began_s}
+            statuses = {each.status for each in probes if not each.error} - usual
+            if (status := max(statuses, default=0)) >= HTTPStatus.MULTIPLE_CHOICES:
+                yield f"{url} answers HTTP {status}, which the empty server may explain."
+
     def cause_of_lasting_errors(self) -> str | None:
         """Return a key of CAUSES if the last probe of a URL that has not recovered shows the reason."""
         for result in (each for each in self.urls if each.recovery_s is None):
@@ -221,10 +229,12 @@ class Responses:
         return UrlResult(url, baseline, _phase(during), _phase(after), recovery_s, hangs, unrelated)
 
 
-def _phase(probes: Sequence[Probe]) -> Phase:
+def _phase(probes: Sequence[Probe]) -> ProbeFigures:
     latencies_ms = sorted(each.latency_ms for each in probes)
     errors = Counter(each.error for each in probes if each.error)
-    return Phase(len(probes), dict(errors.most_common()), percentile(latencies_ms, 0.5), percentile(latencies_ms, 1))
+    return ProbeFigures(
+        len(probes), dict(errors.most_common()), percentile(latencies_ms, 0.5), percentile(latencies_ms, 1)
+    )
 
 
 def _usual_error(failed: Sequence[Probe]) -> str:

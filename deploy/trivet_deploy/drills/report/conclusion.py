@@ -86,9 +86,9 @@ def _print_failures(console: Console, all_findings: Sequence[Findings]) -> None:
 
 
 def _doubts(all_findings: Sequence[Findings]) -> Iterator[str]:
-    """Yield the reasons for each "but". The first notes of a judgement have the figures of its excesses."""
+    """Yield the reasons for each "but"."""
     for judgement in (each.application for each in all_findings if each.application):
-        yield from judgement.notes[: len(judgement.excesses)]
+        yield from judgement.excesses.values()
     for judgement in (each.application for each in all_findings if each.application and each.passed):
         yield from judgement.remarks
 

@@ -8,7 +8,7 @@ import attrs
 
 from trivet_deploy.drills.checkers.application import Judgement, Result, activities_text, ending, fails_drill
 from trivet_deploy.drills.checkers.findings import Findings
-from trivet_deploy.drills.checkers.responses import SLOW_PROBE_MS, Phase, UrlResult
+from trivet_deploy.drills.checkers.responses import SLOW_PROBE_MS, ProbeFigures, UrlResult
 from trivet_deploy.drills.output import find_errors, likely_error
 from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Line, TrafficRecord
 from trivet_deploy.drills.report.timeline import make_timeline, slots_text
@@ -217,7 +217,7 @@ def recovery_text(result: UrlResult) -> str:
 
 
 def _url_rows(result: UrlResult) -> Iterator[Row]:
-    def row(url: str, name: str, phase: Phase, *remarks: str) -> Row:
+    def row(url: str, name: str, phase: ProbeFigures, *remarks: str) -> Row:
         delays = [delay_text(each) if phase.probes else "" for each in (phase.median_ms, phase.slowest_ms)]
         details = "; ".join(filter(None, [*remarks, _counts_text(phase.errors)]))
         is_bad = result.recovery_s is None if name == "after" else name == "during" and result.hangs > 0

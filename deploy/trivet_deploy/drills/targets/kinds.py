@@ -5,6 +5,7 @@ from pathlib import Path
 
 import attrs
 
+from trivet_deploy.drills.recording import target_title
 from trivet_deploy.drills.targets.target import Ability, GroupTarget, Target
 from trivet_deploy.faults import clock, disk, links
 from trivet_deploy.servers.backends.backend import Backend
@@ -38,14 +39,9 @@ class TargetKind:
     @property
     def title(self) -> str:
         """How an application reaches these servers."""
-        layout = self.layout
-        ways = {
-            "one address": layout.endpoint,
-            "the proxy": layout.proxy,
-            "a cluster": layout.shape.is_cluster,
-            "sentinels": layout.shape.sentinels,
-        }
-        return next((way for way, applies in ways.items() if applies), "a single server")
+        shape = self.layout.shape
+        directly = "a cluster" if shape.is_cluster else "sentinels" if shape.sentinels else "a single server"
+        return target_title(self.name, directly)
 
     @property
     def explanation(self) -> str:
@@ -75,9 +71,10 @@ class TargetKind:
     def make(self, settings: Mapping[str, str], needs: Ability) -> Target:
         """Return a target that has not started, with the settings of a scenario. Raises LocalServerError."""
         layout = attrs.evolve(self.layout, settings={**self.layout.settings, **self._adapted(settings)})
-        return GroupTarget(
-            layout.group(_docker(layout) if self.in_docker else None), layout.shape.primaries, needs, self.bridge
-        )
+        group = layout.group(_docker(layout) if self.in_docker else None)
+        target = GroupTarget(group, layout.shape.primaries, needs, self.bridge)
+        target.has_chosen_ports = bool(layout.port or layout.endpoint_port)
+        return target
 
     def obstacle(self, settings: Mapping[str, str], needs: Ability) -> str:
         """Return why a scenario with these settings and needs cannot run, or an empty text."""

@@ -107,6 +107,7 @@ class Target(ABC):
     processes   the servers as scenarios name them; none before start()
     failover_timeout_s  after this time without an answer, a node counts as failed
     has_relay           whether clients reach the servers through the relay
+    has_chosen_ports    whether the user has chosen a port of temporary servers
     primary_name        the name by which sentinels know the primary, without a cluster
     key_prefix          the beginning of all keys that the drill writes
     workers_use_proxy   whether client() goes through the proxy or the endpoint, if there is one
@@ -118,6 +119,7 @@ class Target(ABC):
     is_cluster: bool
     failover_timeout_s: float
     has_relay = False
+    has_chosen_ports = False
     key_prefix = "trivet-drill:"
     primary_name = PRIMARY_NAME
     workers_use_proxy = False

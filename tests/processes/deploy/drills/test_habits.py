@@ -87,12 +87,19 @@ def test_traffic_beyond_the_usual_gets_a_but(drill, name, options, but, note):
     ("name", "variant", "fault", "options"),
     [
         pytest.param("subscriber", "keepalive", "endpoint-silent", "", marks=pytest.mark.linux("socket filters")),
-        ("stored", "sound", "restart-empty", "--probe / --check false"),
         ("sessions", "sound", "endpoint-resets", "--probe /"),
     ],
 )
 def test_the_drill_does_not_cause_a_failure(drill, name, variant, fault, options):
     assert drill(name, [variant], fault, options)[0][0] == "passed"
+
+
+@pytest.mark.release
+def test_what_an_empty_server_explains_is_named_but_no_failure(drill):
+    ((verdict, judgement),) = drill("stored", ["sound"], "restart-empty", "--probe / --check false")
+    assert verdict == "passed, but only partly tested"
+    remarks = " ".join(judgement["remarks"])
+    assert all(each in remarks for each in ("The check ended with status 1", "HTTP 302", "INCRBY done did not return"))
 
 
 @pytest.mark.release

@@ -7,7 +7,7 @@ import trio
 import trustme
 
 from trivet_deploy.drills.application import probe
-from trivet_deploy.drills.application.probe import Browser, Page, Response, parse_header
+from trivet_deploy.drills.application.probe import Browser, ProbedPage, Response, parse_header
 
 pytestmark = pytest.mark.long
 
@@ -49,13 +49,15 @@ async def serve(nursery, *responses, context=None):
 )
 async def test_a_probe_says_what_went_wrong(nursery, response, error):
     url, _ = await serve(nursery, response)
-    assert (await Browser(60 if response else 0.1).request(Page(f"{url}/grüner tee"))).error.partition(":")[0] == error
+    assert (await Browser(60 if response else 0.1).request(ProbedPage(f"{url}/grüner tee"))).error.partition(":")[
+        0
+    ] == error
 
 
 async def test_a_refused_connection_is_named():
     with trio.socket.socket() as unused:
         await unused.bind(("127.0.0.1", 0))
-        response = await Browser(60).request(Page(f"http://127.0.0.1:{unused.getsockname()[1]}/"))
+        response = await Browser(60).request(ProbedPage(f"http://127.0.0.1:{unused.getsockname()[1]}/"))
     assert response == Response(0, "ConnectionRefusedError: Connection refused")
 
 
@@ -65,7 +67,7 @@ async def test_probes_send_headers_and_keep_cookies(nursery):
     headers = ["Cookie: sid=old; theme=dark", "host:shop.example", "Authorization: Bearer a:b"]
     browser = Browser(60, [parse_header(each) for each in headers])
     for _ in cookies:
-        assert await browser.request(Page(f"{url}/cart")) == Response(200)
+        assert await browser.request(ProbedPage(f"{url}/cart")) == Response(200)
     assert {"Host: shop.example", "Authorization: Bearer a:b"} < set(requests[0])
     sent = [line.removeprefix("Cookie: ") for lines in requests for line in lines if line.startswith("Cookie")]
     assert sent == ["sid=old; theme=dark", "theme=dark; sid=new", "theme=dark; sid=new", "theme=dark"]
@@ -79,7 +81,7 @@ async def test_a_probe_checks_the_certificate(nursery, monkeypatch, is_trusted):
         authority.configure_trust(client)
         monkeypatch.setattr(probe, "_tls_context", lambda: client)
     url, _ = await serve(nursery, b"HTTP/1.0 200 OK\r\n\r\n", context=server)
-    error = (await Browser(60).request(Page(url))).error
+    error = (await Browser(60).request(ProbedPage(url))).error
     assert error.partition(":")[0] == ("" if is_trusted else "SSLCertVerificationError")
 
 
@@ -103,7 +105,7 @@ async def test_a_given_cookie_gives_way_only_to_one_that_a_browser_would_send(nu
     url, requests = await serve(nursery, *[b"HTTP/1.0 200 OK\r\nSet-Cookie: %s\r\n\r\n" % cookie.encode()] * 2)
     browser = Browser(60, [("Cookie", "sid=old"), *([("Host", host)] if host else [])])
     for _ in range(2):
-        await browser.request(Page(f"{url}/cart"))
+        await browser.request(ProbedPage(f"{url}/cart"))
     assert next((line.removeprefix("Cookie: ") for line in requests[1] if line.startswith("Cookie")), None) == sent
 
 
@@ -122,5 +124,12 @@ async def test_a_given_cookie_gives_way_only_to_one_that_a_browser_would_send(nu
 )
 async def test_a_probe_sends_its_method_and_body(nursery, text, headers, lines):
     url, requests = await serve(nursery, b"HTTP/1.0 201 Created\r\n\r\n")
-    assert await Browser(60, headers).request(Page.parse(text.replace("{}", f"{url}/x"))) == Response(201)
+    assert await Browser(60, headers).request(ProbedPage.parse(text.replace("{}", f"{url}/x"))) == Response(201)
     assert set(lines) <= set(requests[0])
+
+
+async def test_an_error_that_quotes_a_secret_hides_it(nursery):
+    url, _ = await serve(nursery, b"HTTP/1.0 500 no sess:opensesame\r\nSet-Cookie: sid=new; Path=/\r\n\r\n")
+    browser = Browser(60, [("Authorization", "Bearer opensesame")])
+    assert await browser.request(ProbedPage(url)) == Response(500, "HTTP 500 no sess:***")
+    assert browser.received_cookies == {"sid=new"}

@@ -3,6 +3,7 @@
 import json
 import shlex
 import sys
+from contextlib import suppress
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -66,6 +67,21 @@ async def test_a_process_that_has_left_the_session_and_ignores_sigterm_is_killed
     with trio.fail_after(60):
         while any(each.pid == pid and each.info["status"] != "zombie" for each in psutil.process_iter(["status"])):  # noqa: ASYNC110
             await trio.sleep(0.05)
+
+
+async def test_a_child_in_its_own_session_does_not_outlive_a_crashed_parent():
+    lines, start = [], "subprocess.Popen(['sleep', '60'], start_new_session=True)"
+    program = f"import os, subprocess; print(os.getpid(), {start}.pid); os.wait()"
+    with trio.fail_after(30):
+        async with run_in_shell(python(program), {}, lines.append) as command:
+            while not lines or int(lines[0].split()[1]) not in {each.pid for each in command._known}:  # noqa: ASYNC110
+                await trio.sleep(0.05)
+            parent, child = (psutil.Process(int(each)) for each in lines[0].split())
+            parent.kill()
+            await command.wait()
+            assert child.status() != psutil.STATUS_ZOMBIE
+    with suppress(psutil.NoSuchProcess):
+        assert child.status() == psutil.STATUS_ZOMBIE
 
 
 def drill(directory, options):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from trivet_deploy.drills.output import find_errors, likely_error
+from trivet_deploy.drills.output import find_errors, likely_error, message_of
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import CommandRecord, Line, Recording
 
@@ -76,3 +76,16 @@ async def test_a_crash_survives_in_the_middle_of_a_long_output():
         recorder.add_line(run, line)
     assert likely_error(find_errors(run.output)).text == "redis.exceptions.ConnectionError: Error 111"
     assert len(run.output) == len(lines) - run.omitted_lines < 2100
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ('{"level":"error","time":1,"msg":"READONLY \\"no\\""}', 'READONLY "no"'),
+        ('{"level":50,"message":"job failed","err":{"message":"EPIPE","stack":"cut he', "job failed: EPIPE"),
+        ('{"level":"error","code":5}', '{"level":"error","code":5}'),
+        ('error in the reply {"msg":"tea"}', 'error in the reply {"msg":"tea"}'),
+    ],
+)
+def test_a_json_log_shows_its_messages(text, message):
+    assert message_of(Line(0, text)) == message

@@ -8,7 +8,7 @@ import trio.testing
 from rich.console import Console
 
 from trivet_deploy.drills import progress
-from trivet_deploy.drills.progress import Position, Progress, present_state
+from trivet_deploy.drills.progress import DrillPosition, Progress, present_state
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import FAULT, Recording, Role
 from trivet_deploy.histories.operations import Kind
@@ -60,7 +60,7 @@ async def test_a_brief_progress_takes_four_rows(autojump_clock: trio.testing.Moc
 async def test_a_pipe_learns_the_phase_and_the_time_left(autojump_clock: trio.testing.MockClock, monkeypatch) -> None:
     monkeypatch.setattr(progress, "time", SimpleNamespace(monotonic=trio.current_time))
     console, recorder = Terminal(file=io.StringIO(), width=40), new_recorder()
-    shown = Progress(console, True, Position("kill-primary", 2, 4, 35, trio.current_time()), is_quiet=True)
+    shown = Progress(console, True, DrillPosition("kill-primary", 2, 4, 35, trio.current_time()), is_quiet=True)
     with shown.starting_servers():
         recorder.add_event("node-1", FAULT, "killed")
     async with trio.open_nursery() as nursery:

@@ -9,12 +9,28 @@ from xml.etree import ElementTree
 import pytest
 import trio
 
-from trivet_deploy.drills.application.probe import RATE, WAITING_MAX, Browser, Page, Prober, Response, parse_header
+from trivet_deploy.drills.application.probe import (
+    RATE,
+    WAITING_MAX,
+    Browser,
+    ProbedPage,
+    Prober,
+    Response,
+    parse_header,
+)
 from trivet_deploy.drills.application.runner import Application, ApplicationRunner
 from trivet_deploy.drills.checkers.findings import evaluate
 from trivet_deploy.drills.checkers.responses import CALM_S, works_again
 from trivet_deploy.drills.recorder import Recorder
-from trivet_deploy.drills.recording import FAULT, ApplicationRecord, CommandRecord, Event, Probe, Recording
+from trivet_deploy.drills.recording import (
+    FAULT,
+    ApplicationRecord,
+    CommandRecord,
+    Event,
+    Probe,
+    Recording,
+    TrafficRecord,
+)
 from trivet_deploy.drills.report.chart import make_chart
 from trivet_deploy.drills.report.files import Report
 from trivet_deploy.drills.report.junit import JUnitFile
@@ -185,7 +201,7 @@ class Site:
         self.record = ApplicationRecord(probe_rate=rate)
         recording = Recording("fault", "processes", 1, [], events=[Event(1, "node", FAULT, "killed")])
         self.recorder = Recorder(recording)
-        self.prober = Prober({url: Page(url) for url in urls}, self, self.recorder, self.record)
+        self.prober = Prober({url: ProbedPage(url) for url in urls}, self, self.recorder, self.record)
 
     async def request(self, page):
         delay_s, status = self.answer(self.recorder.now_s())
@@ -307,3 +323,9 @@ async def test_the_secrets_of_headers_stay_out_of_the_recording(monkeypatch):
 def test_a_rate_that_the_machine_has_missed_is_noted(sent_rate, is_noted):
     notes = drill(probes({}, rate=sent_rate)).application.notes
     assert any(f"only {sent_rate} of 10 probes a second" in note for note in notes) == is_noted
+
+
+@pytest.mark.parametrize(("status", "remarks"), [(200, []), (404, ["/ answers HTTP 404"])])
+def test_a_page_that_an_empty_server_excuses_is_named(status, remarks):
+    judgement = drill({5: (0.01, "", status)}, traffic=TrafficRecord(has_lost_data=True)).application
+    assert [each.partition(",")[0] for each in judgement.remarks] == remarks

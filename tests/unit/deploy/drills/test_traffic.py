@@ -10,7 +10,7 @@ import msgspec
 import pytest
 import trio
 
-from trivet_deploy.drills.application.masking import masked
+from trivet_deploy.drills.application.masking import masked, secrets_in, with_url_forms, without_cookies
 from trivet_deploy.drills.application.watcher import OWN_NAME, GapMeter, Watcher
 from trivet_deploy.drills.checkers.findings import evaluate
 from trivet_deploy.drills.recorder import Recorder
@@ -21,20 +21,23 @@ from trivet_deploy.drills.recording import (
     Line,
     Probe,
     Recording,
-    Tally,
     TrafficRecord,
     Wait,
+    WriteCounts,
 )
+from trivet_deploy.drills.report.conclusion import print_standard_conclusion
 from trivet_deploy.drills.report.files import Report
 from trivet_deploy.drills.report.junit import JUnitFile
 from trivet_deploy.drills.report.tables import verdict
 from trivet_deploy.faults.activities import Activity, Work
 from trivet_deploy.faults.traffic import ACTIVITIES_MAX, Summary, Traffic, Watch, WatchedServers
+from trivet_deploy.tables import Terminal
 from trivet_wire.replies import encode_command
 
 OLD, NEW, OTHER, SENTINEL, PROXY = range(7001, 7006)
 # The key b is in the first shard, and a in the second.
 LAYOUT = WatchedServers([8191, 16383], [SENTINEL], PROXY, OWN_NAME)
+PARTLY = "passed, but only partly tested"
 STOPPED = CommandRecord("shop", 143, 99, was_stopped=True)
 
 
@@ -239,7 +242,84 @@ def test_after_an_empty_restart_only_errors_count_against_work_that_has_ended(dr
     drill.connect(NEW, *after)
     drill.wait(10)
     findings = drill.findings(check=CommandRecord("check", int(has_lost_data), 9))
-    assert (verdict(findings), findings.application.cause) == ("application failed" if cause else "passed", cause)
+    assert (verdict(findings), findings.application.cause) == ("application failed" if cause else PARTLY, cause)
+
+
+@pytest.mark.parametrize(
+    ("printed", "after", "status", "result", "said"),
+    [
+        ("Uncaught TypeError: nil", [GET], 0, "application failed", "stops after TypeError: nil"),
+        ("ConnectionError: refused", [GET], 0, PARTLY, "SET b did not return: the data that it needs may be gone"),
+        ("Uncaught TypeError: nil", [GET, SET], 1, PARTLY, "The check ended with status 1, which the empty server"),
+        ("Uncaught TypeError: nil", [GET, SET, ("INCR b", ":1")], 0, "passed", "\npassed\n"),
+    ],
+)
+def test_an_empty_server_excuses_no_crash_and_nothing_in_silence(
+    drill, capsys, *, printed, after, status, result, said
+):
+    drill.connect(OLD, SET, GET)
+    drill.fault()
+    drill.record.has_lost_data = True
+    drill.connect(NEW, *after)
+    drill.wait(10)
+    run = attrs.evolve(STOPPED, output=[Line(2, printed)])
+    findings = drill.findings(run=run, check=CommandRecord("check", status, 9))
+    print_standard_conclusion(Terminal(), [findings], 1, [], None)
+    assert verdict(findings) == result
+    assert said in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("after", "cause"), [([GET], "lost-data"), ([], None)])
+def test_an_empty_server_explains_a_failing_page_only_if_commands_work(drill, after, cause):
+    drill.connect(OLD, GET)
+    drill.fault()
+    drill.record.has_lost_data = True
+    drill.connect(NEW, *after)
+    drill.wait(10)
+    probes = [Probe(2, 3, "HTTP 500", "/", 500)]
+    drill.record.offset_s = -1
+    findings = drill.findings(probes=probes, has_probe_timed_out=True)
+    assert (findings.application.cause, "--set appendonly=yes" in findings.headline.remedy) == (cause, bool(cause))
+
+
+@pytest.mark.parametrize(
+    ("usual_rate", "probe_rate", "attempts", "is_hasty"),
+    [(10, 10, 2552, True), (30, None, 2552, True), (10, 10, 11 * 10 * 15, False), (30, None, 4 * 30 * 15, False)],
+)
+def test_a_busy_application_does_not_hide_hasty_retries(drill, usual_rate, probe_rate, attempts, is_hasty):
+    drill.connect(OLD, *[SET] * usual_rate)
+    drill.fault()
+    for _ in range(attempts):
+        drill.connect(OLD, by_endpoint=True).ended(by_client=False)
+    drill.connect(NEW, SET)
+    drill.wait(15)
+    assert verdict(drill.findings(probe_rate=probe_rate)) == "passed" + ", but retries without a pause" * is_hasty
+
+
+def test_pages_that_use_redis_again_show_that_no_circuit_breaker_is_open(drill):
+    drill.connect(OLD, SET, GET)
+    drill.fault()
+    drill.connect(NEW, GET)
+    drill.wait(20)
+    run = attrs.evolve(STOPPED, output=[Line(2, "heartbeat stopped: ReadOnlyError: no")])
+    assert drill.findings(run=run, probes=[Probe(1, 2)]).headline.cause == "stops after ReadOnlyError: no"
+
+
+def test_the_relay_hides_a_token_in_the_form_of_a_url(drill):
+    secrets = secrets_in([("Authorization", "Bearer Zk3+9aQ/77xLmP0q==")], [], [])
+    drill.traffic = Traffic(attrs.evolve(LAYOUT, secrets=list(secrets)), lambda: 0)
+    drill.connect(OLD, ("GET rl:Zk3%2B9aQ%2F77xLmP0q%3D%3D", "$-1"))
+    assert [list(each.keys) for each in drill.summary().activities] == [["rl:***"]]
+
+
+def test_renewed_cookies_are_hidden_afterwards_and_stay_different_keys(drill):
+    sessions = ["7firstSessionOfAda", "7otherSessionOfAda"]
+    drill.connect(OLD, *((f"GET {{b}}:{each}", "$-1") for each in sessions))
+    record = ApplicationRecord(CommandRecord("shop", output=[Line(1, f"{sessions[1]} has orders")]))
+    record.traffic = TrafficRecord(final=drill.summary())
+    shown = without_cookies(record, ["last=orders", *(f"sid={each}" for each in sessions)])
+    assert shown.run.output == [Line(1, "***1 has orders")]
+    assert [list(each.keys) for each in shown.traffic.final.activities] == [["{b}:***2", "{b}:***1"]]
 
 
 @pytest.mark.parametrize(
@@ -274,7 +354,7 @@ def test_writes_that_stay_multiplied_get_a_but(drill, writes, later_rate, is_mul
     drill.connect(NEW, SET)
     drill.wait()
     counts = accumulate([1, writes[0], 0, *writes[1:]])
-    drill.record.tallies = [Tally(3 * number, {"SET b": count}) for number, count in enumerate(counts)]
+    drill.record.tallies = [WriteCounts(3 * number, {"SET b": count}) for number, count in enumerate(counts)]
     times_s = [each / 10 for each in range(60)] + [6 + each / later_rate for each in range(9 * later_rate)]
     findings = drill.findings(probes=[Probe(each, each + 0.01) for each in times_s], probe_rate=10)
     assert verdict(findings) == "passed" + ", but writes multiplied" * is_multiplied
@@ -309,6 +389,9 @@ def test_the_cause_of_silence_is_what_the_application_has_shown(drill, *, printe
         ("sess:VKLP_7bQx", "sess:7bQx", False),
         ("sess:7bQx", "sess:ab/7bQx", False),
         ("sess:7bQx", "sess:count", True),
+        ("job:17", "job:17:error", True),
+        ("job:17:result", "job:17", True),
+        ("job.17", "job.17.error", True),
         ("sess:7bQx", "user:7bQx", True),
     ],
 )
@@ -435,7 +518,7 @@ def test_no_password_or_value_is_kept(drill):
     drill.connect(OLD, ("AUTH secret", "-WRONGPASS secret"), ("SET b secret", "-ERR secret"), ("EVAL x 0 secret", ":1"))
     assert drill.summary().errors == {"WRONGPASS": 1, "ERR": 1}
     assert "secret" not in repr(drill.summary())
-    assert masked("redis://:a%2Fb@h -a a/b data/base", ["a/b"]) == "redis://:***@h -a *** data/base"
+    assert masked("redis://:a%2Fb@h -a a/b data/base", with_url_forms(["a/b"])) == "redis://:***@h -a *** data/base"
 
 
 def test_the_usual_pause_of_an_activity_is_no_outage():
