@@ -71,6 +71,8 @@ from trivet_wire.units import MS_PER_S
 # Load keys even if they have expired.
 KEEP_EXPIRED: Final = -1
 _CHECKSUM_SINCE_VERSION: Final = 5
+# A step begins no further key after this many bytes.
+_STEP_BYTES: Final = 1024 * 1024
 _QUOTED_KEY_MAX: Final = 128
 _NO_EXPIRY: Final = -(2**63)
 _UNKNOWN: Final = -1
@@ -131,7 +133,7 @@ class RdbReader:
         self._step: Step | None = None
 
     def step(self, keys: int) -> bool:
-        """Load about `keys` more keys. Return False at the end of the file, after the checksum is verified."""
+        """Load `keys` more keys, or fewer if they are large. Return False after the checksum at the end of the file."""
         if self._version == 0:
             self._read_header()
         try:
@@ -167,9 +169,12 @@ class RdbReader:
 
     def _read_keys(self, keys: int) -> bool:
         """Return False after the opcode for the end."""
+        end = self.source.offset() + _STEP_BYTES
         while keys > 0:
             PROGRESS.step()
             begin = self.source.offset()
+            if begin >= end:
+                break
             code = self.source.byte()
             if code == OPCODE_END:
                 return False

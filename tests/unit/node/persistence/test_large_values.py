@@ -1,6 +1,7 @@
 """Large values are written, loaded and freed in small steps. Work is counted in calls of functions."""
 
 import functools
+import io
 import json
 import random
 import sys
@@ -14,6 +15,7 @@ from trivet_deploy.internal.bench.growth.shapes import SHAPES
 from trivet_node.persistence import lzf
 from trivet_node.persistence.dump import dump_value, is_intact, restore_value
 from trivet_node.persistence.rdb_format import RdbError
+from trivet_node.persistence.rdb_reader import RdbReader
 from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
 from trivet_node.persistence.slot_migration import PartLoader
 from trivet_node.values.json.pieces import PieceParser, PieceWriter
@@ -223,3 +225,16 @@ def test_a_document_that_changes_while_it_is_written_keeps_its_old_state() -> No
         node.run("JSON.ARRPOP key $ 0")
     assert len(chunks) > 10
     assert json.loads(load_in_parts(b"".join(chunks), random.Random(1), 100_000).run("JSON.GET key")) == before
+
+
+def test_a_step_of_a_load_ends_after_a_large_key() -> None:
+    """Between two steps, a node tells how far it is."""
+    node = TestNode()
+    for key in "abc":
+        node.call("SETRANGE", key, 2_000_000, "x")
+    empty = TestNode()
+    reader = RdbReader(io.BytesIO(file_of(node)).read, empty.keyspace, empty.server.encoding_limits)
+    loaded = []
+    while reader.step(1000):
+        loaded.append(reader.keys_loaded)
+    assert loaded == [1, 2, 3]
