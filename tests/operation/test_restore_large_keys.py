@@ -20,7 +20,7 @@ from trivet_deploy.admin.backup.pieces import pieces_of
 from trivet_node.persistence.dump import dump_value, restore_value
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.json.text import parse_json
-from trivet_wire.reply_parsing import as_dict
+from trivet_wire.reply_parsing import as_dict, info_fields
 from trivet_wire.slots import key_slot
 
 pytestmark = pytest.mark.long
@@ -256,6 +256,17 @@ def test_a_draft_does_not_stay_in_a_full_server(saved, node, at_piece):
     at_piece(lambda: node.call("CONFIG", "SET", "maxmemory", 1))
     assert "refused the key 'list': OOM" in restore(saved[0], node.port, "--match", "list", status=1)
     assert node.call("KEYS", "*{*") == []
+
+
+def test_a_full_cache_that_evicts_the_draft_is_named_as_the_cause(saved, tmp_path):
+    """The draft expires before all other keys, so this policy evicts it first, at each attempt."""
+    with start_redis_server(tmp_path, "--maxmemory-policy", "volatile-ttl") as cache:
+        cache.call("EVAL", "for i = 1, 20000 do redis.call('SET', i, string.rep('x', 1000), 'EX', 9999) end", 0)
+        used_bytes = int(info_fields(cache.call("INFO", "memory"))["used_memory"])
+        cache.call("CONFIG", "SET", "maxmemory", used_bytes + 500_000)
+        output = restore(saved[0], cache.port, "--missing", "--ignore-limits", "--match", "hash", status=1)
+        assert "raise its maxmemory" in output
+        assert cache.call("KEYS", "*{*") == []
 
 
 def test_missing_keeps_a_key_that_is_written_meanwhile(saved, node, at_piece):

@@ -171,18 +171,23 @@ class Restore:
             await self.check(layout)
             self.has_begun = True
         self._loaders = [self._loader_for(primary) for primary in layout]
+        # A server that has evicted the draft of a large key would do so at each attempt.
+        self._require_no_evictions(layout)
         try:
             await self._prepare(layout)
             restored = await self._send_keys(layout)
         finally:
             for loader in self._loaders:
                 loader.close()
-        for loader, after in zip(self._loaders, await self._servers.confirm(layout), strict=True):
+        self._require_no_evictions(await self._servers.confirm(layout))
+        await self._servers.call(_owner(layout, self._marker), "DEL", self._marker)
+        return restored
+
+    def _require_no_evictions(self, layout: list[Primary]) -> None:
+        for loader, after in zip(self._loaders, layout, strict=True):
             if (evicted := int(after.info["evicted_keys"]) - int(loader.primary.info["evicted_keys"])) > 0:
                 advice = "raise its maxmemory" + (", and add --replace" if self._existing == "refuse" else "")
                 raise BackupError(f"{after.address} has evicted {evicted:,} keys; {advice}")
-        await self._servers.call(_owner(layout, self._marker), "DEL", self._marker)
-        return restored
 
     def _loader_for(self, primary: Primary) -> Loader:
         """Return the loader of the previous attempt if the primary surely has its keys still, else a new one."""
