@@ -11,6 +11,7 @@ from rich.measure import Measurement
 from rich.table import Table
 from rich.text import Text
 
+_QUOTED_KEY_MAX: Final = 128
 # Wider than any table.
 _WIDTH_MAX: Final = 1000
 
@@ -46,6 +47,11 @@ def print_table(console: Console, wanted: Table) -> None:
     needed = Measurement.get(console, console.options.update(width=_WIDTH_MAX), wanted).minimum
     console.width = max(console.width, needed)
     console.print(wanted)
+
+
+def quoted_key(key: bytes) -> str:
+    """Return the beginning of a key, for a message."""
+    return f"'{printable(key_text(key[:_QUOTED_KEY_MAX]))}'"
 
 
 def key_text(key: bytes) -> str:

@@ -19,10 +19,9 @@ from trivet_deploy.model import health
 from trivet_deploy.model.health import CRITICAL, OK, WARNING
 from trivet_deploy.model.info import (
     has_tried_disk,
-    key_counts,
     set_aside_notices,
 )
-from trivet_deploy.model.sample import SILENCE_MAX_MS, Comparison, FleetSample
+from trivet_deploy.model.sample import SILENCE_MAX_MS, FleetSample
 from trivet_deploy.tables import Terminal, echo, printable
 from trivet_node.system.installation import interpreted_notice
 from trivet_wire.failures import unwrap_group
@@ -83,23 +82,10 @@ async def _sample(target: Target, with_data: bool, pause_ms: int) -> FleetSample
         if not with_data:
             return sample
         await trio.sleep_until(end_s)
-        comparisons = await _compare(await monitor.sample(), target, pause_ms)
+        with Meter(Terminal(stderr=True)) as meter:
+            comparisons = await compare_data(await monitor.sample(), target.options, pause_ms, meter)
         # The comparison can take long, and the verdict must hold at its end.
         return attrs.evolve(await monitor.sample(), comparisons=comparisons)
-
-
-async def _compare(sample: FleetSample, target: Target, pause_ms: int) -> list[Comparison]:
-    total = sum(sum(key_counts(node.info).values()) * len(sample.replicas_of(node)) for node in sample.owners)
-    done = 0
-
-    def advance(keys: int) -> None:
-        nonlocal done
-        done += keys
-        meter.show("Comparing", done, max(done, total), "keys")
-
-    with Meter(Terminal(stderr=True)) as meter:
-        advance(0)
-        return await compare_data(sample, target.options, pause_ms, advance)
 
 
 def _show(sample: FleetSample, findings: list[health.Finding]) -> None:

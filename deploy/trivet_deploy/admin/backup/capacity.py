@@ -14,7 +14,8 @@ from rich.filesize import decimal
 
 from trivet_deploy.admin.backup.contents import Contents, Existing, batches_by_owner, merged_catalog
 from trivet_deploy.admin.backup.layout import Primary, Servers
-from trivet_deploy.admin.backup.reporting import BackupError, Reporter, quoted_key
+from trivet_deploy.admin.backup.reporting import BackupError, Reporter
+from trivet_deploy.tables import quoted_key
 from trivet_node.keyspace.entries import entry_bytes, new_entry, packed_entry
 from trivet_node.keyspace.segments import EXPIRY_BYTES, ROW_BYTES
 from trivet_node.persistence.dump import dump_value, restore_value

@@ -23,15 +23,9 @@ from trivet_client import Options
 from trivet_deploy.admin.backup.contents import has_expired
 from trivet_deploy.admin.backup.layout import TRANSFER_TIMEOUT_S, open_for_transfer
 from trivet_deploy.admin.backup.pieces import Command, example_commands, pieces_of
-from trivet_deploy.admin.backup.reporting import (
-    BackupError,
-    Reporter,
-    TemporaryError,
-    errors_of,
-    quoted_key,
-    refusal,
-)
+from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError, errors_of, refusal
 from trivet_deploy.model.info import unix_ms
+from trivet_deploy.tables import quoted_key
 from trivet_node.persistence.rdb_reader import Record
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_wire.addresses import Address

@@ -22,7 +22,8 @@ from trivet_deploy.admin.backup.large_keys import LargeKeys, NotInPieces
 from trivet_deploy.admin.backup.layout import TRANSFER_TIMEOUT_S, Primary, open_for_transfer
 from trivet_deploy.admin.backup.outcomes import ACCEPTED, DIFFERS, REFUSED, REPLY_LOST, Event, Outcomes
 from trivet_deploy.admin.backup.pieces import is_large
-from trivet_deploy.admin.backup.reporting import errors_of, is_temporary, quoted_key, refusal
+from trivet_deploy.admin.backup.reporting import errors_of, is_temporary, refusal
+from trivet_deploy.tables import quoted_key
 from trivet_node.persistence.back_lengths import is_short_by_version
 from trivet_node.persistence.dump import dump_value
 from trivet_node.persistence.rdb_reader import Record

@@ -9,12 +9,11 @@ import attrs
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
 from trivet_deploy.meter import Meter
-from trivet_deploy.tables import key_text, printable
+from trivet_deploy.tables import quoted_key
 from trivet_node.replication.snapshot_parser import SnapshotError
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 
-_QUOTED_KEY_MAX: Final = 128
 _EXAMPLES_MAX: Final = 10
 _TEMPORARY_CODES: Final = frozenset(
     (
@@ -91,11 +90,6 @@ def errors_of(address: Address) -> Iterator[None]:
         raise BackupError(f"{address}: {error}") from error
     except (SnapshotError, *UNREACHABLE) as error:
         raise TemporaryError(f"{address}: {describe(error)}") from error
-
-
-def quoted_key(key: bytes) -> str:
-    """Return the beginning of a key, for a message."""
-    return f"'{printable(key_text(key[:_QUOTED_KEY_MAX]))}'"
 
 
 def is_temporary(reply: object) -> bool:

@@ -16,9 +16,10 @@ import trio
 from trivet_deploy.admin.backup.contents import Contents, batches_by_owner
 from trivet_deploy.admin.backup.large_keys import LargeKeys
 from trivet_deploy.admin.backup.layout import TRANSFER_TIMEOUT_S, Primary, Servers
-from trivet_deploy.admin.backup.reporting import BackupError, Reporter, errors_of, quoted_key
+from trivet_deploy.admin.backup.reporting import BackupError, Reporter, errors_of
 from trivet_deploy.admin.queries.connection import ConnectionPool
 from trivet_deploy.admin.queries.runtime import Request
+from trivet_deploy.tables import quoted_key
 from trivet_node.persistence.rdb_reader import Record
 from trivet_wire.reply_parsing import as_dict
 

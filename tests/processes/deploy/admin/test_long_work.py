@@ -38,6 +38,11 @@ def test_a_copy_and_a_comparison_report_beside_their_json(tmp_path, each_report)
         checked = run_trivet("cluster", "check", at(old), "--data", "--json")
         assert json.loads(checked.stdout)["data"][0]["keys"] == 2000
         assert "Comparing: 2,000 of 2,000 keys\n" in checked.stderr
+        old.call("SETRANGE", "large", 2_000_000, "end")
+        wait_until(lambda: new.call("DBSIZE") == 2001, 60, "the replica has the key")
+        assert re.search(
+            "Comparing the key 'large': 1.. MB\n", run_trivet("cluster", "check", at(old), "--data").stderr
+        )
 
 
 def test_a_backup_outwaits_its_timeout_while_the_server_loads(tmp_path, each_report):

@@ -4,6 +4,7 @@ Like SCAN, it covers each key and member that exists from its start to its end. 
 and the replicas of one primary in turn, so that a node never works on more than one step.
 """
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import aclosing
 from typing import Final
@@ -21,8 +22,10 @@ from trivet_deploy.admin.monitoring.comparison.pieces import (
     pieces_of,
 )
 from trivet_deploy.admin.queries.connection import SERVER_ERRORS, ConnectionPool, describe, parsing_replies
+from trivet_deploy.meter import Meter
 from trivet_deploy.model.info import key_counts
 from trivet_deploy.model.sample import Comparison, FleetSample, NodeSample
+from trivet_deploy.tables import quoted_key
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import key_slot
 
@@ -35,10 +38,8 @@ _SLOT_POLL_S: Final = 0.5
 _SLOT_PATIENCE_S: Final = 10.0
 
 
-async def compare_data(
-    sample: FleetSample, options: Options, pause_max_ms: int, advance: Callable[[int], None]
-) -> list[Comparison]:
-    """Return a comparison for each node that is not known to be a primary. `advance` gets numbers of finished keys."""
+async def compare_data(sample: FleetSample, options: Options, pause_max_ms: int, meter: Meter) -> list[Comparison]:
+    """Return a comparison for each node that is not known to be a primary."""
     results = {
         node.address: Comparison(node.address, obstacle=node.problem or "it is not in sync with a primary that answers")
         for node in sample.nodes
@@ -46,6 +47,13 @@ async def compare_data(
     }
     connections = ConnectionPool(options, PATIENCE_S)
     limiter = trio.CapacityLimiter(_SHARDS_AT_ONCE)
+    total = sum(sum(key_counts(node.info).values()) * len(sample.replicas_of(node)) for node in sample.owners)
+    done = 0
+
+    def advance(keys: int) -> None:
+        nonlocal done
+        done += keys
+        meter.show("Comparing", done, max(done, total), "keys")
 
     def copy_on(node: NodeSample) -> Copy:
         is_cluster = node.info.get("cluster_enabled") == "1"
@@ -55,8 +63,9 @@ async def compare_data(
         async with limiter:
             for replica in sample.replicas_of(primary):
                 pair = Pair(copy_on(primary), copy_on(replica), pause_max_ms)
-                results[replica.address] = await _Walk(pair, advance).run()
+                results[replica.address] = await _Walk(pair, advance, meter).run()
 
+    advance(0)
     try:
         async with trio.open_nursery() as nursery:
             for primary in {node.info["master_replid"]: node for node in sample.nodes if node.is_primary}.values():
@@ -71,10 +80,11 @@ async def _key_counts(copy: Copy) -> dict[int, int]:
 
 
 class _Walk:
-    def __init__(self, pair: Pair, advance: Callable[[int], None]) -> None:
+    def __init__(self, pair: Pair, advance: Callable[[int], None], meter: Meter) -> None:
         self._pair = pair
         self._copies = (pair.primary, pair.replica)
         self._advance = advance
+        self._meter = meter
         self._result = Comparison(pair.replica.address, pair.primary.address)
         # Keys of the current database for which a node has redirected us.
         self._moving: set[bytes] = set()
@@ -139,6 +149,7 @@ class _Walk:
     async def _compare_keys(self, keys: Sequence[bytes]) -> None:
         step: list[Piece] = []
         cost_bytes = 0
+        read_bytes: Counter[bytes | None] = Counter()
         async with aclosing(pieces_of(keys, self._pair.primary.ask, self._pair.replica.ask)) as pieces:
             async for piece in pieces:
                 if self._has_verdict(piece.key):
@@ -148,9 +159,12 @@ class _Walk:
                 else:
                     step.append(piece)
                     cost_bytes += piece.cost_bytes
+                    read_bytes[piece.key] += piece.cost_bytes
                 if cost_bytes >= STEP_BYTES:
                     self._note(await self._pair.compare(step))
                     step, cost_bytes = [], 0
+                    if piece.key is not None and read_bytes[piece.key] > STEP_BYTES:
+                        self._meter.show(f"Comparing the key {quoted_key(piece.key)}", read_bytes[piece.key], None)
         self._note(await self._pair.compare(step))
 
     async def _follow_moving_keys(self) -> None:
