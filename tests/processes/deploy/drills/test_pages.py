@@ -37,7 +37,7 @@ def test_a_session_lasts_and_no_secret_is_shown(tmp_path):
     assert [each["url"] for each in judgement["urls"]] == ["POST /orders", "/account?access_token=***&page=2"]
     everything = output + "".join(each.read_text() for each in tmp_path.iterdir())
     assert "GET session:***" in everything
-    assert not [word for word in ("Otter", "Heron", "Finch", "Moth") if word in everything]
+    assert not [word for word in ("Otter", "Heron", "Finch", "Moth", "Badger") if word in everything]
 
 
 @pytest.mark.release

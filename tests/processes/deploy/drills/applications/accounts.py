@@ -8,6 +8,8 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+FORM = "7SwiftBadgerCookie"
+
 
 def connect(timeout_s):
     return redis.Redis.from_url(os.environ["REDIS_URL"], socket_timeout=timeout_s, retry=Retry(NoBackoff(), 0))
@@ -22,7 +24,7 @@ class Handler(BaseHTTPRequestHandler):
             self.answer(200)
         elif session := self.headers.get("Cookie", "").removeprefix("sid="):
             cookie = f"sid={session}; Domain=shop.example"
-            self.answer(200, lambda: reader.get(f"session:{session}"), cookie)
+            self.answer(200, lambda: (reader.get(f"session:{session}"), reader.get(f"form:{FORM}")), cookie)
         else:
             self.answer(302)
 
@@ -39,6 +41,7 @@ class Handler(BaseHTTPRequestHandler):
         self.send_response(status)
         if cookie:
             self.send_header("Set-Cookie", cookie)
+            self.send_header("Set-Cookie", f"form={FORM}; Path=/forms")
         self.end_headers()
 
 
