@@ -28,7 +28,7 @@ def drill_report() -> None:
         with tempfile.TemporaryDirectory() as directory:
             report = Report(Path(directory))
             report.add(evaluate(recording))
-            _photograph(report.page.as_uri(), DOCS / "drill-report.png", 1180)
+            _photograph(report.page.as_uri(), DOCS / "drill-report.png", 1156)
 
 
 def live_page() -> None:
