@@ -12,6 +12,7 @@ from rich.console import Console
 from tests.support.commands import run_trivet
 from tests.support.samples import commands_of
 from trivet_deploy.internal.bench.errors import BenchError
+from trivet_deploy.internal.bench.growth import whole_values
 from trivet_deploy.internal.bench.growth.case import Case
 from trivet_deploy.internal.bench.growth.run import Part, all_parts, confirmed, measure_parts
 from trivet_deploy.internal.bench.growth.scenes import VALUE_SCENES
@@ -69,6 +70,16 @@ def test_an_operation_on_a_whole_value_is_listed_if_its_work_is_quadratic():
     (save,) = chosen_operations("save in the background")["list, members"]
     choice = {"list, members": [save, WholeOperation("all pairs", visit_all_pairs)]}
     assert [each.is_listed for each in measure_whole_growth(choice, NODE["node"], 200)] == [False, True]
+
+
+def test_a_change_of_method_between_the_two_sizes_is_not_listed(monkeypatch):
+    def cost_us(stage, operation):
+        size = stage.primary.call("LLEN", "large")
+        return size if size < 500 else 5 * size
+
+    monkeypatch.setattr(whole_values, "_cost_us", cost_us)
+    (row,) = measure_whole_growth({"list, members": [WholeOperation("delete", print)]}, NODE["node"], 200)
+    assert (row.size, row.growth, row.is_listed) == (1000, 10, False)
 
 
 def test_an_error_of_the_node_ends_the_run():

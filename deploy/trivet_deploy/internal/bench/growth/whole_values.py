@@ -33,6 +33,9 @@ from trivet_wire.reply_reader import ErrorReply
 from trivet_wire.slots import SLOT_COUNT, key_slot
 
 GROWTH_SIZE: Final = 20_000
+# An operation that seems to grow too fast, but costs less than this, is judged at sizes that are this much larger.
+_CHEAP_US: Final = 500_000
+_RETRY_FACTOR: Final = 5
 _KEY: Final = "large"
 _SLOT: Final = int(key_slot(_KEY.encode()))
 _TIMEOUT_S: Final = 600
@@ -276,7 +279,13 @@ def measure_whole_growth(choice: Choice, command: list[str], size: int = GROWTH_
         return
     with staged(command) as stage:
         for shape, operations in choice.items():
-            yield from confirmed(operations, partial(_rows, stage, shape, size))
+            rows = confirmed(operations, partial(_rows, stage, shape, size))
+            for operation, row in zip(operations, rows, strict=True):
+                # A cost also jumps where the method changes, as from one RESTORE to pieces. It then jumps only once.
+                if row.is_listed and row.node_us[1] < _CHEAP_US:
+                    yield from confirmed([operation], partial(_rows, stage, shape, size * _RETRY_FACTOR))
+                else:
+                    yield row
 
 
 def _rows(stage: Stage, shape: str, size: int, operations: Sequence[WholeOperation]) -> list[Row]:
