@@ -242,7 +242,9 @@ def _is_alike(first: Activity, second: Activity) -> bool:
         return False
     general, special = sorted((first.name, second.name), key=len)
     pattern = _TOKEN.join(map(re.escape, re.split(r"\*+", general)))
-    return general == special or ("*" in special and bool(re.fullmatch(pattern, special)))
+    # A slash can be part of a token, unless the name uses it as its separator.
+    has_more_parts = 0 < general.count("/") < special.count("/")
+    return general == special or ("*" in special and not has_more_parts and bool(re.fullmatch(pattern, special)))
 
 
 def _is_renamed(old: Activity, new: Activity) -> bool:

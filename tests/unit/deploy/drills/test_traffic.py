@@ -392,6 +392,7 @@ def test_the_cause_of_silence_is_what_the_application_has_shown(drill, *, printe
         ("job:17", "job:17:error", True),
         ("job:17:result", "job:17", True),
         ("job.17", "job.17.error", True),
+        ("job/17", "job/17/error", True),
         ("sess:7bQx", "user:7bQx", True),
     ],
 )
