@@ -9,6 +9,7 @@ import sys
 import tarfile
 import tomllib
 import zipfile
+from importlib.metadata import distributions
 from urllib.parse import quote
 
 import pytest
@@ -17,6 +18,7 @@ from trove_classifiers import classifiers
 from tests.support.builds import compile_few_modules
 from tests.support.manual import examples
 from tests.support.tools import OTHER_PYTHON, ROOT, conda_program
+from trivet_deploy import LocalCluster
 from trivet_deploy.internal.bench.servers import node_command, running
 
 # The limit only ends a test that hangs. Some of these build Trivet three times, while other workers load the machine.
@@ -24,6 +26,7 @@ pytestmark = [pytest.mark.long, pytest.mark.needs("git"), pytest.mark.timeout(18
 
 SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 PROJECT = SETTINGS["project"]
+CLIENT = tomllib.loads((ROOT / "cluster_client/pyproject.toml").read_text(encoding="utf-8"))["project"]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 GIT = ("git", "-c", "user.name=Test", "-c", "user.email=test@example.invalid", "-c", "commit.gpgsign=false")
 # These tests of the client and of the test kit run again with the lowest dependencies. They have all shells, TLS,
@@ -61,6 +64,29 @@ for name in ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_proxy", "t
             libraries = ("arq", "bullmq", "cacheops", "celery", "dramatiq", "huey", "limits", "rq")
             if error.name not in libraries and (module.name, error.name) != ("trivet_deploy.cli.windows", "msvcrt"):
                 raise
+"""
+USE_CLIENT = """
+import asyncio, importlib, importlib.util, pkgutil, sys
+import trivet_client.recipes, trivet_client.sync.recipes
+
+for module in pkgutil.walk_packages(trivet_client.__path__, "trivet_client."):
+    try:
+        assert importlib.import_module(module.name).__file__.startswith(sys.prefix)
+    except ModuleNotFoundError as error:
+        assert error.name in ("asgiref", "django", "opentelemetry", "redis", "trio"), error
+
+with trivet_client.sync.ClusterClient.from_url(sys.argv[1]) as client:
+    with trivet_client.sync.recipes.Lock(client, "lock", ttl_s=60):
+        print("blocking", client.incr("count"))
+
+async def main(name):
+    async with trivet_client.ClusterClient.from_url(sys.argv[1]) as client:
+        async with trivet_client.recipes.Lock(client, "lock", ttl_s=60):
+            print(name, await client.incr("count"))
+
+asyncio.run(main("asyncio"))
+if importlib.util.find_spec("trio"):
+    importlib.import_module("trio").run(main, "trio")
 """
 
 
@@ -131,6 +157,50 @@ def test_the_archives_have_all_files_of_the_packages(source, built):
         assert files - {name.partition("/")[2] for name in sdist.getnames()} == set()
     with zipfile.ZipFile(built["wheel"]) as wheel:
         assert {name.partition("/")[2] for name in files if not name.endswith(".c")} - set(wheel.namelist()) == set()
+
+
+def use_client(folder):
+    with LocalCluster(replicas=0, sentinels=0, down_after_ms=20_000) as cluster:
+        return run(folder, "venv/bin/python", "-c", USE_CLIENT, cluster.url).splitlines()
+
+
+def test_the_client_alone_is_small_and_needs_no_compiler(folder, source):
+    (command,) = examples("docs/install.md", "sh", "The client alone")
+    shutil.copytree(source, folder.parent / "trivet")
+    # --compile counts the bytecode, too.
+    install(folder, "--only-binary=:all:", "--compile", *command.removeprefix("pip install").split())
+    assert run(folder.parent / "trivet", "git", "status", "--porcelain", "--ignored") == ""
+    [packages] = folder.glob("venv/lib/*/site-packages")
+    installed = {each.name: each for each in distributions(path=[str(packages)])}
+    assert len(installed) == 6
+    assert sum(path.stat().st_size for path in packages.rglob("*")) < 10_000_000
+    assert installed["trivet-client"].version == PROJECT["version"]
+    files = {path.as_posix() for path in installed["trivet-client"].files if not re.search("-info|pyc$", str(path))}
+    wanted = [*source.glob("wire/trivet_wire/**/*"), *source.glob("cluster_client/trivet_client/**/*")]
+    assert files == {path.relative_to(source).as_posix().partition("/")[2] for path in wanted if path.is_file()}
+    assert use_client(folder) == ["blocking 1", "asyncio 2"]
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("origin", ["git", "sdist"])
+def test_the_client_alone_with_its_lowest_dependencies_and_trio(folder, source, request, origin):
+    url = (
+        f"git+file://localhost{quote(str(source))}"
+        if origin == "git"
+        else request.getfixturevalue("built")[origin].as_uri()
+    )
+    oldest = PROJECT["requires-python"].removeprefix(">=")
+    python = sys.executable if sys.version.startswith(f"{oldest}.") else conda_program("python", oldest)
+    lowest = [each.replace(">=", "==") for each in CLIENT["dependencies"]]
+    install(folder, f"trivet-client[redis-py] @ {url}#subdirectory=cluster_client", *lowest, "trio", python=python)
+    run(folder, "venv/bin/python", "-c", "import redis")
+    assert use_client(folder) == ["blocking 1", "asyncio 2", "trio 3"]
+
+
+def test_the_client_alone_has_the_bounds_of_the_whole():
+    assert CLIENT["requires-python"] == PROJECT["requires-python"]
+    assert set(CLIENT["dependencies"]) < set(SETTINGS["tool"]["trivet"]["dependencies"])
+    assert CLIENT["optional-dependencies"].items() <= PROJECT["optional-dependencies"].items()
 
 
 @pytest.mark.release

@@ -1,8 +1,8 @@
 """Hash slots: which of the 16384 slots of a cluster a key belongs to.
 
 A slot is CRC16/XMODEM of the key, modulo 16384. If a key contains a non-empty hash tag, `{tag}`, only the tag counts.
-So applications can put related keys into one slot. crcmod makes the table. The loop is our own, because it runs for
-every command and compiles to plain C. Interpreted, binascii is faster.
+So applications can put related keys into one slot. binascii makes the table. The loop is our own, because it runs
+for every command and compiles to plain C. Interpreted, binascii is faster.
 (Redis Cluster specification, "Key distribution model".)
 """
 
@@ -10,7 +10,6 @@ import struct
 from binascii import crc_hqx
 from typing import Final
 
-import crcmod
 from librt.strings import read_i16_le, read_i32_be
 from mypy_extensions import i64
 
@@ -21,8 +20,7 @@ SLOT_COUNT: Final = 16384
 _SLOT_MASK: Final = 16383
 _OPENING_BRACE: Final = 123
 _CLOSING_BRACE: Final = 125
-_XMODEM_POLYNOMIAL: Final = 0x11021
-_BYTE_TABLE: Final[list[int]] = list(crcmod.Crc(_XMODEM_POLYNOMIAL, initCrc=0, rev=False).table)
+_BYTE_TABLE: Final[list[int]] = [crc_hqx(bytes([value]), 0) for value in range(256)]
 
 
 def _advance(table: list[int]) -> list[int]:
