@@ -152,7 +152,7 @@ _HELD_OUT = (
     ("SISMEMBER", "SISMEMBER pop-set member:__rand_int__", "", "pop-set", MEMBER_COUNT, 16, 200_000),
     ("ZINCRBY", "ZINCRBY zset 2.5 member:__rand_int__", "", "zset", MEMBER_COUNT, 16, 80_000),
     ("ZRANGEBYSCORE 10", "ZRANGEBYSCORE zset __rand_int__ +inf LIMIT 0 10", "", "zset", MEMBER_COUNT, 16, 60_000),
-    ("rate limiter", f'EVAL "{LIMITER_SCRIPT}" 1 rate:__rand_int__ 60000', "", "nothing", KEY_COUNT, 16, 80_000),
+    ("rate limiter", f'EVAL "{LIMITER_SCRIPT}" 1 rate:__rand_int__ 60000', "", "counters", KEY_COUNT, 16, 80_000),
     ("renewal script", _RENEW, "", "leases", KEY_COUNT, 16, 80_000),
 )
 
