@@ -47,11 +47,11 @@ def run(context: click.Context, /, *, command: tuple[str, ...], faults: FaultOpt
             raise click.UsageError("--tls cannot go with --faults-bind: its certificate is only for this machine")
         faults.prepare(group)
         with group, Lender(group, "trivet run") as lender, faults.served(group) as variables:
-            status = _run_command(command, lender.variables() | variables)
+            status = run_command(command, lender.variables() | variables)
     context.exit(status)
 
 
-def _run_command(command: tuple[str, ...], variables: dict[str, str]) -> int:
+def run_command(command: tuple[str, ...], variables: dict[str, str]) -> int:
     try:
         return run_in_foreground(command, inherited_variables() | variables)
     except OSError as error:

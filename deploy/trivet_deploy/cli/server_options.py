@@ -64,13 +64,16 @@ def server_options(**defaults: object) -> Callable[[F], F]:
     return add
 
 
+def server_option(command: F) -> F:
+    text = "The program of the servers: trivet, redis, valkey, or the path of redis-server or valkey-server."
+    text += "  [default: trivet, on Windows embedded]"
+    return click.option("--server", metavar="PROGRAM", callback=_program, help=text)(command)
+
+
 def program_option(command: F) -> F:
     """Add --server, --endpoint and --tls, for the commands whose servers are temporary."""
-    text = "The program of the servers: trivet, redis, valkey, or the path of redis-server or valkey-server."
-    options = (
-        click.option(
-            "--server", metavar="PROGRAM", callback=_program, help=f"{text}  [default: trivet, on Windows embedded]"
-        ),
+    options: tuple[Callable[[F], F], ...] = (
+        server_option,
         click.option(
             "--endpoint",
             is_flag=True,

@@ -1,0 +1,145 @@
+"""`trivet lint`: what a cluster would refuse or answer only in part."""
+
+import contextlib
+import json
+import os
+import threading
+import time
+from collections.abc import Iterator
+from typing import Any, Final
+
+import click
+from click.core import ParameterSource
+
+from trivet_deploy.cli.connecting import address_of, client_options, connection_options
+from trivet_deploy.cli.directory_options import errors_shown
+from trivet_deploy.cli.run import run_command
+from trivet_deploy.cli.server_options import ServerChoice, server_option
+from trivet_deploy.lint.linter import Linter
+from trivet_deploy.lint.report import EXIT_STATUS, Report
+from trivet_deploy.lint.watch import LAG_MAX_S, Watch
+from trivet_deploy.signals import interrupt_delayed, start_without_signals
+from trivet_deploy.tables import echo
+from trivet_deploy.testing.group_spec import GroupSpec
+from trivet_deploy.testing.lending import Lender
+from trivet_wire.reply_reader import ErrorReply
+
+_ONLY_WITH_ON: Final = ("seconds", "user", "password", "tls", "cacert", "cert", "key")
+_ONLY_WITH_COMMAND: Final = ("server", "port", "settings")
+_COST: Final = (
+    "MONITOR makes the server copy each command with its values to this process, which can halve its throughput. "
+    f"If lint falls {LAG_MAX_S:g} s behind, it stops."
+)
+
+
+@click.command("lint", context_settings={"allow_interspersed_args": False})
+@click.option(
+    "--ignore",
+    "ignored",
+    multiple=True,
+    metavar="RULE[:WHAT]",
+    help="Accept the findings of a rule: all, those of a command, as in one-shard:SCAN, or those whose keys all match "
+    "such patterns, as in cross-slot-command:cache:*. Repeatable.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON. The output of COMMAND then goes to standard error.")
+@server_option
+@click.option("--port", type=click.IntRange(0, 65535), help="Port of the temporary node.  [default: a free one]")
+@click.option("--set", "settings", multiple=True, metavar="NAME=VALUE", help="A setting of redis.conf. Repeatable.")
+@click.option("--on", "address", metavar="HOST:PORT", help=f"Watch a running Redis, Valkey or Trivet. {_COST}")
+@click.option(
+    "--for",
+    "seconds",
+    type=click.FloatRange(0, min_open=True),
+    default=10,
+    show_default=True,
+    metavar="SECONDS",
+    help="With --on: watch this long. Ctrl-C ends that early.",
+)
+@connection_options
+@click.argument("command", nargs=-1, type=click.UNPROCESSED)
+@click.pass_context
+def lint(
+    context: click.Context,
+    /,
+    *,
+    command: tuple[str, ...],
+    address: str | None,
+    seconds: float,
+    ignored: tuple[str, ...],
+    as_json: bool,
+    **options: Any,
+) -> None:
+    """List what a cluster would refuse or answer only in part, with a remedy for each finding.
+
+    COMMAND runs with a temporary single node in REDIS_URL, as in `trivet run`. With --on instead, lint watches the
+    clients of a running server, and changes nothing there. The options for connections are for --on.
+    The exit status is 0 without findings or with only warnings, 1 with findings, 3 if lint has seen no traffic or has
+    missed some, and 4 if COMMAND has failed.
+    """
+    _check_options(context, bool(command), address is not None)
+    try:
+        linter = Linter(report := Report(), ignored)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--ignore") from error
+    choice = ServerChoice(**{name: options.pop(name) for name in _ONLY_WITH_COMMAND})
+    try:
+        if address is None:
+            with errors_shown(), _output_to_stderr() if as_json else contextlib.nullcontext():
+                report.command_status = _watch_command(linter, command, choice)
+        else:
+            _watch_server(linter, address, seconds, options)
+    except click.UsageError:
+        raise
+    except click.ClickException as error:
+        # Its usual status would mean findings.
+        report.add_gap(f"lint could not watch: {error.message}")
+    linter.finish()
+    echo(json.dumps(report.document(), indent=2) if as_json else "\n".join(report.lines()))
+    context.exit(EXIT_STATUS[report.status])
+
+
+def _check_options(context: click.Context, has_command: bool, has_address: bool) -> None:
+    if has_command == has_address:
+        raise click.UsageError("give either a COMMAND or --on HOST:PORT")
+    for option in context.command.params:
+        is_given = context.get_parameter_source(option.name or "") is ParameterSource.COMMANDLINE
+        if is_given and option.name in (_ONLY_WITH_ON if has_command else _ONLY_WITH_COMMAND):
+            raise click.UsageError(f"{option.opts[0]} {'needs' if has_command else 'cannot go with'} --on")
+
+
+def _watch_command(linter: Linter, command: tuple[str, ...], choice: ServerChoice) -> int:
+    group = choice.applied_to(GroupSpec()).group()
+    with group, Lender(group, "trivet lint") as lender:
+        watch, has_ended = Watch(linter, group.servers[0].direct_address), threading.Event()
+        start_without_signals(thread := threading.Thread(target=watch.follow, args=[has_ended.is_set]))
+        try:
+            return run_command(command, lender.variables())
+        finally:
+            has_ended.set()
+            thread.join()
+            watch.finish()
+
+
+def _watch_server(linter: Linter, address: str, seconds: float, connection: dict[str, Any]) -> None:
+    options = client_options(**connection)
+    try:
+        watch = Watch(linter, address_of(address), connection["user"], connection["password"], options.tls)
+    except (OSError, ErrorReply) as error:
+        raise click.ClickException(f"{address}: {error}") from error
+    with interrupt_delayed() as signals:
+        echo(f"Watching {address} for {seconds:g} s. {_COST}", err=True)
+        end_s = time.monotonic() + seconds
+        watch.follow(lambda: bool(signals) or time.monotonic() >= end_s, LAG_MAX_S)
+        watch.finish()
+        signals.clear()
+
+
+@contextlib.contextmanager
+def _output_to_stderr() -> Iterator[None]:
+    saved = os.dup(1)
+    os.dup2(2, 1)
+    try:
+        yield
+    finally:
+        os.dup2(saved, 1)
+        os.close(saved)

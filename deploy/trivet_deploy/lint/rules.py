@@ -1,0 +1,234 @@
+"""What a cluster would refuse, or answer only in part.
+
+A cluster sends a request to the shard of its keys. A request is a command, a script with the commands that it has run,
+or a transaction with its WATCH. Any two slots can be on different shards, so a request is safe only within one slot.
+
+A rule is one function and one row in RULES. The function yields each case that it finds in a request. The names of
+rules appear in JSON and after `--ignore`.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final
+
+import attrs
+
+from trivet_deploy.lint.calls import SCRIPTS, Call, shown
+from trivet_wire.slots import key_slot
+
+REFUSED: Final = "refused"
+PARTIAL: Final = "partial"
+WARNING: Final = "warning"
+
+_CLIENT: Final = "trivet_client.redis_py.Redis"
+_SPLIT_BY_SLOT: Final = frozenset([b"mget", b"mset", b"del", b"unlink", b"exists", b"touch"])
+_SENT_TO_ALL: Final = frozenset([b"scan", b"keys", b"dbsize", b"flushdb", b"flushall"])
+_OF_ONE_NODE: Final = frozenset([b"channels", b"numsub", b"numpat", b"shardchannels"])
+_TAG: Final = re.compile(rb"[^{]*\{([^}]+)\}")
+_PART: Final = re.compile(rb"([:/.|{}#=,@ ]+)")
+_GLOB: Final = re.compile(rb"[*?[\\]")
+_NO_CLUSTER: Final = re.compile(rb"\A#!.*\bflags=\S*no-cluster|\A#!(?s:.*)\bflags\s*=\s*\{[^}]*no-cluster")
+_NOTIFICATION: Final = re.compile(rb"__key(space@|event@|[a-z]*[*?])")
+_CALLS_SHOWN: Final = 6
+
+
+@attrs.frozen
+class Request:
+    """`calls` are those of the client. `inner` has each command of a script, behind the call of that script."""
+
+    calls: Sequence[Call]
+    inner: Sequence[tuple[Call, Call]] = ()
+    is_transaction: bool = False
+    keys: Sequence[bytes] = attrs.field(init=False)
+    slots: frozenset[int] = attrs.field(init=False)
+
+    @keys.default
+    def _keys(self) -> Sequence[bytes]:
+        return [key for call in self.calls for key in call.keys]
+
+    @slots.default
+    def _slots(self) -> frozenset[int]:
+        return frozenset(map(key_slot, self.keys))
+
+    @property
+    def all_calls(self) -> list[Call]:
+        return [*self.calls, *(call for _, call in self.inner)]
+
+
+@attrs.frozen
+class Case:
+    command: str
+    keys: Sequence[bytes]
+    example: str
+    remedy: str
+
+
+@attrs.frozen
+class Rule:
+    """The cases of one command are one finding. With `groups_by_keys`, they also need the same patterns of keys."""
+
+    name: str
+    severity: str
+    problem: str
+    find: Callable[[Request], Iterable[Case]]
+    groups_by_keys: bool = True
+
+
+def hashed_part(key: bytes) -> bytes:
+    """Return the hash tag of a key, or else the whole key."""
+    return match[1] if (match := _TAG.match(key)) else key
+
+
+def _tag_advice(keys: Sequence[bytes]) -> str:
+    """Prefer a tag with an ID that all keys have, because that spreads the data over the shards."""
+    split = [_PART.split(key.translate(None, b"{}")) for key in dict.fromkeys(keys)]
+    common = set(split[0][::2]).intersection(*(parts[::2] for parts in split))
+    candidates = [part for part in split[0][::2] if part and part in common]
+    tag = max(candidates, key=lambda part: len(part) * bool(re.search(rb"\d", part)), default=b"app")
+    tagged = []
+    for parts in split[:2]:
+        at = parts.index(tag) if candidates else 0
+        marked = [b"{%s}" % tag] if candidates else [b"{%s}:" % tag, parts[0]]
+        tagged.append(shown(b"".join([*parts[:at], *marked, *parts[at + 1 :]])))
+    return f"Give the keys one hash tag, as in {' and '.join(tagged)}."
+
+
+def _whole(request: Request, advice: str = "") -> Case:
+    """Return a case for all keys of a request. The examples begin with two keys that do not belong together."""
+    first = request.keys[0]
+    other = next(key for key in request.keys if hashed_part(key) != hashed_part(first))
+    remedy = f"{_tag_advice([first, other, *request.keys])} {advice}".strip()
+    if not request.is_transaction:
+        return Case(request.calls[0].title, request.keys, request.calls[0].example, remedy)
+    calls = list(request.calls)
+    if len(calls) > _CALLS_SHOWN:
+        calls = [call for call in calls if first in call.keys][:1] + [call for call in calls if other in call.keys][:1]
+    examples = [call.example for call in calls] + ["..."] * (len(calls) < len(request.calls))
+    return Case("MULTI", request.keys, "; ".join(examples), remedy)
+
+
+def _cross_slot_command(request: Request) -> Iterator[Case]:
+    if len(request.slots) > 1 and not request.is_transaction and (name := request.calls[0].name) not in SCRIPTS:
+        advice = f"Or use {_CLIENT}, which splits this command by slot. The parts are not atomic together."
+        yield _whole(request, advice if name in _SPLIT_BY_SLOT else "")
+
+
+def _cross_slot_transaction(request: Request) -> Iterator[Case]:
+    if len(request.slots) > 1 and request.is_transaction:
+        advice = f"If it need not be atomic, {_CLIENT} with split_transactions=True runs one transaction for each slot."
+        can_split = all(_can_run_apart(call) for call in request.calls)
+        yield _whole(request, advice if can_split else "")
+
+
+def _can_run_apart(call: Call) -> bool:
+    return call.name != b"watch" and (call.name in _SPLIT_BY_SLOT or len(set(map(key_slot, call.keys))) <= 1)
+
+
+def _cross_slot_script(request: Request) -> Iterator[Case]:
+    if len(request.slots) > 1 and not request.is_transaction and request.calls[0].name in SCRIPTS:
+        yield _whole(request)
+
+
+def _undeclared_key(request: Request) -> Iterator[Case]:
+    # A script without keys runs on the shard of its transaction. Outside of one, it runs on any shard.
+    for script, call in request.inner:
+        if keys := [key for key in call.keys if key_slot(key) not in request.slots]:
+            remedy = f"Pass a key of that slot in KEYS. {_tag_advice([*request.keys[:1], *keys])}"
+            yield Case(script.title, keys, f"{script.example} runs {call.example}", remedy)
+
+
+def _no_cluster_flag(request: Request) -> Iterator[Case]:
+    for call in request.calls:
+        is_load = call.name in (b"script", b"function")
+        texts = call.words[2:][-1:] if is_load else call.words[1:2] if call.name in (b"eval", b"eval_ro") else ()
+        if any(map(_NO_CLUSTER.match, texts)):
+            yield Case(call.title, (), call.example, "Keep the script's keys in one slot, and remove the flag.")
+
+
+def _other_database(request: Request) -> Iterator[Case]:
+    remedy = "Use database 0, and keep the data apart by a prefix of their keys."
+    for call in request.all_calls:
+        options = [word.lower() for word in call.words[3:]] if call.name == b"copy" else []
+        copies_out = b"db" in options and options[options.index(b"db") + 1 :][:1] != [b"0"]
+        if call.name in (b"move", b"swapdb") or copies_out:
+            yield Case(call.title, call.keys, call.example, remedy)
+        elif call.database:
+            # A connection may have chosen its database before MONITOR began.
+            yield Case(f"SELECT {call.database}", call.keys, f"{call.example} in database {call.database}", remedy)
+
+
+def _sort_pattern(request: Request) -> Iterator[Case]:
+    for call in request.all_calls:
+        if call.name in (b"sort", b"sort_ro") and call.keys:
+            key = call.keys[0]
+            for option, pattern in _sort_patterns(call.words):
+                # The pattern's hash tag must end before its first wildcard.
+                fixed = _GLOB.split(pattern, maxsplit=1)[0]
+                if (fixed != pattern and not _TAG.match(fixed)) or key_slot(fixed) != key_slot(key):
+                    remedy = f"Sort in the application, or begin the pattern with {{{shown(hashed_part(key))}}}."
+                    yield Case(call.title, [key, pattern], f"SORT {shown(key)} {option} {shown(pattern)}", remedy)
+                    break
+
+
+def _sort_patterns(words: Sequence[bytes]) -> Iterator[tuple[str, bytes]]:
+    rest = iter(words[2:])
+    for option in map(bytes.lower, rest):
+        value = next(rest, b"#") if option in (b"by", b"get", b"store") else b"#"
+        if (option == b"by" and b"*" in value) or (option == b"get" and value != b"#"):
+            yield option.upper().decode(), value
+
+
+def _one_shard(request: Request) -> Iterator[Case]:
+    for call in request.all_calls:
+        if call.name in _SENT_TO_ALL or call.name == b"randomkey":
+            is_plain = call.name in _SENT_TO_ALL and not request.is_transaction and call.client != b"lua"
+            remedy = f"Send it to each primary, as {_CLIENT} does." if is_plain else "Send it to each primary, alone."
+            patterns = _key_filter(call)
+            yield Case(call.title, patterns, " ".join([call.title, *map(shown, patterns)]), remedy)
+        elif call.name == b"pubsub" and b"".join(call.words[1:2]).lower() in _OF_ONE_NODE:
+            title = f"PUBSUB {call.words[1].upper().decode()}"
+            yield Case(title, (), title, "Ask each node, and add up the replies.")
+
+
+def _key_filter(call: Call) -> Sequence[bytes]:
+    if call.name == b"scan":
+        return [
+            value for word, value in zip(call.words[2::2], call.words[3::2], strict=False) if word.lower() == b"match"
+        ]
+    return call.words[1:2] if call.name == b"keys" else ()
+
+
+def _keyspace_notifications(request: Request) -> Iterator[Case]:
+    for call in request.calls:
+        is_subscription = call.name in (b"subscribe", b"psubscribe")
+        if is_subscription and (channels := list(filter(_NOTIFICATION.match, call.words[1:]))):
+            remedy = "Subscribe at each primary, and again when the primaries change."
+            yield Case(call.title, channels, f"{call.title} {shown(channels[0])}", remedy)
+
+
+def _same_slot_by_chance(request: Request) -> Iterator[Case]:
+    if len(request.slots) == 1 and len(set(map(hashed_part, request.keys))) > 1:
+        yield _whole(request)
+    elif len(request.slots) == 1:
+        first = request.keys[0]
+        for script, call in request.inner:
+            if keys := [k for k in call.keys if key_slot(k) in request.slots and hashed_part(k) != hashed_part(first)]:
+                yield Case(script.title, keys, f"{script.example} runs {call.example}", _tag_advice([first, *keys]))
+
+
+# Only a whole run shows this one, so the linter finds its case.
+HOT_TAG: Final = Rule("hot-tag", WARNING, "one hash tag puts most of the traffic on one shard", lambda _: (), False)
+RULES: Final = (
+    Rule("cross-slot-command", REFUSED, "the keys of a command are in several slots", _cross_slot_command),
+    Rule("cross-slot-transaction", REFUSED, "the keys of a transaction are in several slots", _cross_slot_transaction),
+    Rule("cross-slot-script", REFUSED, "the declared keys of a script are in several slots", _cross_slot_script),
+    Rule("undeclared-key", REFUSED, "a script uses a key outside the slot of its KEYS", _undeclared_key, False),
+    Rule("no-cluster-flag", REFUSED, "a script or function has the flag no-cluster", _no_cluster_flag),
+    Rule("other-database", REFUSED, "a cluster has only database 0 by default", _other_database, False),
+    Rule("sort-pattern", REFUSED, "a pattern of SORT can name keys in other slots", _sort_pattern),
+    Rule("one-shard", PARTIAL, "the command sees only the node that gets it", _one_shard),
+    Rule("keyspace-notifications", PARTIAL, "a node notifies only of its own keys", _keyspace_notifications),
+    Rule("same-slot-by-chance", WARNING, "the keys share a slot, but no hash tag", _same_slot_by_chance),
+    HOT_TAG,
+)
+RULES_BY_NAME: Final = {rule.name: rule for rule in RULES}
