@@ -176,7 +176,7 @@ def _decide(
     if has_load_ended or responses.was_cut_short:
         missing = []
     elif responses.is_limited and traffic and wait:
-        missing = [each for each in missing if _cause_of(each, wait, traffic.final) not in _SILENT]
+        missing = [each for each in missing if _cause_of(each, wait, traffic) not in _SILENT]
     failures = [*_command_failures(application, recording.fault_s), *responses.failures()]
     if missing and wait:
         limit = "before it ended" if wait.has_exited else _watched(wait)
@@ -358,9 +358,10 @@ def _cause(application: ApplicationRecord, responses: Responses, missing: Sequen
     traffic, run = application.traffic or TrafficRecord(), application.run
     wait, final = traffic.wait, traffic.final
     has_crashed = run is not None and not run.was_stopped and has_failed(run) and application.has_probe_timed_out
-    if has_crashed or (missing and wait and wait.has_exited):
+    # If the work was missing before, the drill may have caused the crash, when it reset a silent connection at the end.
+    if wait.has_exited if missing and wait else has_crashed:
         return "exited"
-    causes = [_cause_of(each, wait, final) for each in missing] if wait else []
+    causes = [_cause_of(each, wait, traffic) for each in missing] if wait else []
     if traffic.has_lost_data and any(_lacks_data(each.activity) for each in missing):
         return "lost-data"
     if telling := [each for each in causes if each not in _SILENT]:
@@ -403,11 +404,11 @@ def _cause_of_wrong_data(final: Summary) -> str | None:
     return "lost-job" if any("pop" in command and "push" not in command for command in final.lost_replies) else None
 
 
-def _cause_of(loss: Loss, wait: Wait, final: Summary) -> str:
-    return loss.cause or _cause_of_silence(loss.activity, wait, final)
+def _cause_of(loss: Loss, wait: Wait, traffic: TrafficRecord) -> str:
+    return loss.cause or _cause_of_silence(loss.activity, wait, traffic)
 
 
-def _cause_of_silence(activity: Activity, wait: Wait, final: Summary) -> str:
+def _cause_of_silence(activity: Activity, wait: Wait, traffic: TrafficRecord) -> str:
     summary = wait.summary
     # An early refusal that has not come again is no reason for the silence since then.
     if activity.refused_s > max(wait.since_s, summary.time_s - wait.timeout_s):
@@ -415,10 +416,12 @@ def _cause_of_silence(activity: Activity, wait: Wait, final: Summary) -> str:
     for other in summary.activities:
         if other.text == activity.text and other.database != activity.database and other.first_s > wait.began_s:
             return "wrong-database"
-    if _has_connected_to_faulty(wait, summary):
+    # A client that has given up no request has had no error that could make it look for another node.
+    has_only_waited = activity.stuck_at and summary.unanswered == traffic.before.unanswered
+    if _has_connected_to_faulty(wait, summary) and not has_only_waited:
         return "dead-node"
     if activity.stuck_at or activity.waits_at:
         return "no-timeout"
-    if needs_faulty_node(activity, wait, final):
+    if needs_faulty_node(activity, wait, traffic.final):
         return "dead-node"
     return _CAUSES_OF_SILENCE.get(activity.work, "gave-up")

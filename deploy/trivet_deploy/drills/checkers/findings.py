@@ -156,11 +156,12 @@ def _harm(judgement: Judgement, record: ApplicationRecord) -> tuple[Severity, st
         return Severity.NO_VERDICT, str(judgement.result)
     run, check, wait = record.run, record.check, record.traffic.wait if record.traffic else None
     has_exited = run is not None and not run.was_stopped and has_failed(run) and not run.timed_out
+    was_out_before = judgement.has_recovered is False and wait is not None and not wait.has_exited
     check = None if record.has_lost_data else check
     is_out = judgement.has_recovered is False or any(each.recovery_s is None for each in judgement.urls)
     failed = sum(bool(each.error) for each in record.probes)
     harms = [
-        (has_exited or judgement.cause == "exited", Severity.EXITED, "exited"),
+        ((has_exited and not was_out_before) or judgement.cause == "exited", Severity.EXITED, "exited"),
         (
             is_out and judgement.cause != "stays-away",
             Severity.NOT_RECOVERED,

@@ -157,6 +157,32 @@ def test_waiting_at_a_paused_node_is_no_work(drill, exchange):
     assert drill.findings().application.cause == "no-timeout"
 
 
+@pytest.mark.parametrize(("times_out", "cause"), [(False, "no-timeout"), (True, "dead-node")])
+def test_new_connections_to_a_paused_node_are_to_blame_only_after_a_timeout(drill, times_out, cause):
+    drill.connect(OLD, GET, ("GET b", None)).ended(by_client=True)
+    first = drill.connect(OLD, GET)
+    drill.fault(closes=False)
+    drill.talk(first, ("GET b", None))
+    drill.now_s += 3
+    if times_out:
+        first.ended(by_client=True)
+    drill.connect(OLD, ("GET b", None))
+    drill.wait()
+    assert drill.findings().application.cause == cause
+
+
+@pytest.mark.parametrize("has_probe_timed_out", [False, True])
+@pytest.mark.parametrize(
+    ("has_exited", "harm", "cause"), [(False, "not back in 10 s", "no-timeout"), (True, "exited", "exited")]
+)
+def test_a_crash_at_the_drills_cleanup_does_not_hide_a_hang(drill, has_probe_timed_out, has_exited, harm, cause):
+    drill.connect(OLD, BLPOP)
+    drill.fault(closes=False)
+    drill.wait(has_exited=has_exited)
+    findings = drill.findings(run=CommandRecord("worker", 1, 8), has_probe_timed_out=has_probe_timed_out)
+    assert (findings.headline.harm, findings.application.cause) == (harm, cause)
+
+
 @pytest.mark.parametrize(("restored", "cause"), [(0, "not-resubscribed"), (1, "no-notifications"), (2, None)])
 def test_keyspace_notifications_must_arrive_again(drill, restored, cause):
     exchanges = [subscription("__keyspace@0__:b"), ("", notification("message", "__keyspace@0__:b"))]
