@@ -73,6 +73,9 @@ def generated_files() -> dict[Path, str]:
     }
     for name in BLOCKING_MODULES:
         files[f"sync/{name}"] = name, blocking_copy((PACKAGE / name).read_text(), BLOCKING_MODULES + WRITTEN_TWICE)
+    # As in redis-py, the package itself has the blocking classes.
+    classes = re.sub(r"\bredis\.asyncio\b", "redis", (PACKAGE / "redis_py/asyncio.py").read_text())
+    files["redis_py/__init__.py"] = "redis_py/asyncio.py", blocking_copy(classes, BLOCKING_MODULES + WRITTEN_TWICE)
     return {
         PACKAGE / name: formatted(f"{_HEADER}trivet_client/{origin} by generate.py. Do not edit.\n{text}", name)
         for name, (origin, text) in files.items()

@@ -28,17 +28,18 @@ _URL: Final = re.compile(
 )
 _HOST: Final = re.compile(r"(?:\[(?P<ipv6>[^\]]+)\]|(?P<name>[^:\[\]\s]*))(?::(?P<port>[0-9]{1,5}))?")
 _HINT: Final = "Escape special characters of a password, as urllib.parse.quote(password, safe='') does"
+BOOLEANS: Final = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 
 
 def _boolean(text: str) -> bool:
-    return {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}[text.lower()]
+    return BOOLEANS[text.lower()]
 
 
 def _verify_mode(text: str) -> ssl.VerifyMode:
     return ssl.VerifyMode(int(text)) if text.isdigit() else ssl.VerifyMode["CERT_" + text.upper().removeprefix("CERT_")]
 
 
-_PARAMETERS: Final[dict[str, Callable[[str], Any]]] = {
+PARAMETERS: Final[dict[str, Callable[[str], Any]]] = {
     **dict.fromkeys(("username", "password", "client_name"), str),
     **dict.fromkeys(("database", "protocol", "max_connections_per_node", "max_waiting_calls"), int),
     **dict.fromkeys(("retry_timeout_s", "connect_timeout_s", "response_timeout_s"), float),
@@ -52,7 +53,7 @@ _PARAMETERS: Final[dict[str, Callable[[str], Any]]] = {
     "ssl_cert_reqs": _verify_mode,
 }
 # The options of redis-py that cause a warning, with the reason. One that would change replies or security is an error.
-_IGNORED: Final = {
+IGNORED: Final = {
     "socket_keepalive_options": "the client sends TCP keep-alive probes after 15 seconds",
     **dict.fromkeys(("retry", "retry_on_timeout", "retry_on_error"), "retry_lost and retry_timeout_s govern retries"),
     **dict.fromkeys(("timeout", "pool_class"), "the client has no pool, and retry_timeout_s limits each call"),
@@ -75,11 +76,16 @@ class Url:
     sentinel_options: dict[str, Any] = field(repr=False)
 
 
-def parse_url(url: str, overrides: dict[str, Any]) -> Url:
-    """`overrides` replace the options of the URL. Raises ValueError, or OSError for an unreadable certificate."""
+def match_url(url: str) -> re.Match[str]:
     parts = _URL.fullmatch(url.strip())
     if parts is None:
         raise ValueError(f"not a URL with redis://, rediss://, unix:// or redis+sentinel://. {_HINT}")
+    return parts
+
+
+def parse_url(url: str, overrides: dict[str, Any]) -> Url:
+    """`overrides` replace the options of the URL. Raises ValueError, or OSError for an unreadable certificate."""
+    parts = match_url(url)
     options: dict[str, Any] = {
         name: unquote(text) for name, text in (("username", parts["user"]), ("password", parts["password"])) if text
     }
@@ -98,7 +104,7 @@ def parse_url(url: str, overrides: dict[str, Any]) -> Url:
     options |= _query(parts["query"] or "")
     for name, reason in _ignored(options, group is not None, bool(parts["tls"] and overrides.get("tls"))).items():
         warnings.warn(f"trivet_client ignores the option {name}: {reason}", stacklevel=3)
-    options = {name: value for name, value in options.items() if name not in (*_IGNORED, "socket_keepalive")}
+    options = {name: value for name, value in options.items() if name not in (*IGNORED, "socket_keepalive")}
     tls = _take(options, "ssl_")
     if parts["tls"]:
         options["tls"] = overrides.pop("tls", None) or _tls_context(tls)
@@ -120,8 +126,8 @@ def move_into_url(url: str, options: dict[str, Any]) -> tuple[str, dict[str, Any
     for name, value in options.items():
         if (
             name in NAMES_OF_REDIS_PY
-            or name in _IGNORED
-            or (name in _PARAMETERS and name.startswith(("ssl_", "socket_")))
+            or name in IGNORED
+            or (name in PARAMETERS and name.startswith(("ssl_", "socket_")))
         ):
             moved[name] = value.value if isinstance(value, enum.Enum) else value
     # In redis-py, None stands for the default. Only for ssl_cert_reqs is it a value.
@@ -134,8 +140,8 @@ def _ignored(options: dict[str, Any], has_sentinels: bool, has_tls_argument: boo
     """Return the options that have no effect, each with the reason."""
     reasons = {}
     for name, value in options.items():
-        if name in _IGNORED:
-            reasons[name] = _IGNORED[name]
+        if name in IGNORED:
+            reasons[name] = IGNORED[name]
         elif name == "socket_keepalive" and not value:
             reasons[name] = "the client always sends TCP keep-alive probes"
         elif name.startswith("sentinel_") and not has_sentinels:
@@ -159,14 +165,14 @@ def _query(text: str) -> dict[str, Any]:
     for name, _ in pairs:
         if name in _REFUSED:
             raise ValueError(f"the URL cannot set {name}: {_REFUSED[name]}")
-        if name not in _PARAMETERS and name not in _IGNORED:
-            raise ValueError(f"the URL has an unknown parameter. Known are: {', '.join(_PARAMETERS)}")
-    return {name: _value(name, value) if name in _PARAMETERS else value for name, value in pairs}
+        if name not in PARAMETERS and name not in IGNORED:
+            raise ValueError(f"the URL has an unknown parameter. Known are: {', '.join(PARAMETERS)}")
+    return {name: _value(name, value) if name in PARAMETERS else value for name, value in pairs}
 
 
 def _value(name: str, text: str) -> Any:
     try:
-        return _PARAMETERS[name](text)
+        return PARAMETERS[name](text)
     except (ValueError, KeyError):
         raise ValueError(f"the URL has an invalid {name}") from None
 

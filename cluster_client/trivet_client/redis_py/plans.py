@@ -1,0 +1,223 @@
+"""Turns the commands for one server into calls for a cluster, and their outcomes into the replies of one server."""
+
+import random
+from collections import Counter
+from collections.abc import Callable, Sequence
+from itertools import chain
+from typing import Any, Final, NamedTuple
+
+import redis
+from redis.connection import BaseParser, Encoder  # type: ignore[attr-defined]
+
+from trivet_client import errors
+from trivet_client.core.calls import Call, CallMaker, TransactionCall, WaitCall, full_name
+from trivet_client.core.feeds import SHARD_CHANNEL, Topic
+from trivet_client.errors import ClientError, CrossSlotError, ServerError, WatchError
+from trivet_client.slots import SLOT_COUNT, key_slot
+from trivet_client.topology import Topology, first_slots
+from trivet_wire.reply_parsing import as_dict
+from trivet_wire.reply_reader import ErrorReply, Reply
+
+Words = list[bytes]
+
+
+class ClusterUnavailable(redis.ConnectionError, errors.ClusterUnavailable):
+    """Nothing has been written."""
+
+
+class ConnectionLost(redis.ConnectionError, errors.ConnectionLost):
+    """The command, or a part of the pipeline, may have run."""
+
+
+def _first(replies: list[Reply]) -> Reply:
+    return replies[0]
+
+
+def _counts(replies: list[Reply]) -> Reply:
+    counts: Counter[bytes] = Counter()
+    for reply in replies:
+        counts.update(as_dict(reply))
+    return list(chain(*counts.items()))
+
+
+# The commands for all primaries, and what joins their replies.
+_BROADCASTS: Final[dict[bytes, Callable[[list[Reply]], Reply]]] = {
+    **dict.fromkeys((b"FLUSHALL", b"FLUSHDB", b"SCRIPT LOAD", b"SCRIPT FLUSH", b"CONFIG SET"), _first),
+    **dict.fromkeys((b"FUNCTION LOAD", b"FUNCTION DELETE", b"FUNCTION FLUSH", b"FUNCTION RESTORE"), _first),
+    **dict.fromkeys((b"DBSIZE", b"PUBSUB NUMPAT"), sum),
+    **dict.fromkeys((b"PUBSUB NUMSUB", b"PUBSUB SHARDNUMSUB"), _counts),
+    **dict.fromkeys((b"KEYS", b"PUBSUB CHANNELS", b"PUBSUB SHARDCHANNELS"), lambda all: [*dict.fromkeys(chain(*all))]),
+    b"RANDOMKEY": lambda keys: random.choice([key for key in keys if key is not None] or [None]),
+    b"SCRIPT EXISTS": lambda replies: [min(answers) for answers in zip(*replies, strict=True)],
+}
+# The commands that are split by slot, with the number of words for each key.
+_SPLIT: Final = {b"MGET": 1, b"MSET": 2, b"DEL": 1, b"UNLINK": 1, b"EXISTS": 1, b"TOUCH": 1}
+
+
+class Plan(NamedTuple):
+    """The calls of one command, and what makes its reply of theirs."""
+
+    calls: Sequence[Call]
+    join: Callable[[list[Reply]], Reply] = _first
+
+    def reply(self) -> Reply:
+        outcomes = [call.outcome for call in self.calls]
+        for outcome in outcomes:
+            if isinstance(outcome, Exception):
+                return outcome
+        return self.join(outcomes)
+
+    def refusal(self) -> Reply:
+        """Return why the command was not queued in a transaction, or None."""
+        return (
+            next((call.outcome for call in self.calls if isinstance(call.outcome, ErrorReply)), None)
+            if self.calls
+            else self.reply()
+        )
+
+
+def name_of(words: Words) -> bytes:
+    name = full_name(words)
+    return b" ".join(words[:2]).upper() if name == b"PUBSUB" else name
+
+
+def needs_all_shards(name: bytes) -> bool:
+    return name in _BROADCASTS or name == b"SCAN"
+
+
+def plan(maker: CallMaker, words: Words, topology: Topology | None) -> Plan:
+    """`topology` is that of a cluster if the command needs_all_shards(). A plan without calls replies with an error."""
+    try:
+        if topology is None:
+            return Plan((maker.call(tuple(words)),))
+        if words[0].upper() == b"SCAN":
+            return _scan(maker, words, topology)
+        return Plan(maker.calls_to_primaries(tuple(words), topology), _BROADCASTS[name_of(words)])
+    except CrossSlotError as error:
+        step = _SPLIT.get(words[0].upper())
+        if step is not None and (len(words) - 1) % step == 0:
+            return _by_slot(maker, words, step)
+        refusal = ErrorReply(str(error))
+    except ValueError:
+        refusal = ErrorReply(f"ERR trivet_client cannot run {name_of(words).decode()} here: calls share connections")
+    return Plan((), lambda _: refusal)
+
+
+def _by_slot(maker: CallMaker, words: Words, step: int) -> Plan:
+    places: dict[int, list[int]] = {}
+    for place in range(1, len(words), step):
+        places.setdefault(key_slot(words[place]), []).append(place)
+    calls = [maker.call((words[0], *chain(*(words[at : at + step] for at in each)))) for each in places.values()]
+
+    def values(replies: list[Reply]) -> Reply:
+        found = dict(zip(chain(*places.values()), chain(*replies), strict=True))
+        return [found[place] for place in sorted(found)]
+
+    return Plan(calls, {b"MGET": values, b"MSET": _first}.get(words[0].upper(), sum))
+
+
+def _scan(maker: CallMaker, words: Words, topology: Topology) -> Plan:
+    """As in `Scans.scan`, the cursor combines that of a node with the first slot of its shard."""
+    if not b"".join(words[1:2]).isdigit():
+        return Plan([maker.call(tuple(words))])
+    cursor, least_slot = divmod(int(words[1]), SLOT_COUNT)
+    slots = sorted(slot for slot in first_slots(topology).values() if slot >= least_slot)
+    if not slots:
+        return Plan((), lambda _: [b"0", []])
+    call = maker.call(("SCAN", cursor, *words[2:]))
+    call.slot, call.primary_only, call.is_broadcast = slots[0], True, True
+
+    def page(replies: list[Reply]) -> Reply:
+        ((next_cursor, keys),) = replies
+        return [b"%d" % (int(next_cursor) * SLOT_COUNT + slots[0] if int(next_cursor) else [*slots, 0][1]), keys]
+
+    return Plan([call], page)
+
+
+def wait_after(calls: Sequence[Call], words: Words, clustered: bool) -> Call | None:
+    """Return the WAIT or WAITAOF that ends a pipeline, if it can follow all `calls` on their connection."""
+    slots = {call.slot for call in calls} - {None}
+    is_wait = (words[0].upper(), len(words)) in ((b"WAIT", 3), (b"WAITAOF", 4)) and all(map(bytes.isdigit, words[1:]))
+    if not is_wait or not calls or (clustered and len(slots) > 1):
+        return None
+    *local, replicas, timeout_ms = map(int, words[1:])
+    wait, slot = WaitCall(replicas, timeout_ms, *local), next(iter(slots), 0)
+    for call in [*calls, wait]:
+        call.slot, call.primary_only = slot, True
+    return wait
+
+
+def confirmations(name: bytes, topics: Sequence[Topic], subscribed: dict[Topic, None]) -> list[Reply]:
+    """Apply SUBSCRIBE or one of its kin to `subscribed`, and return the replies of a server."""
+    is_sharded, replies = name in (b"SSUBSCRIBE", b"SUNSUBSCRIBE"), []
+    count = sum((topic.kind == SHARD_CHANNEL) == is_sharded for topic in subscribed) - len(subscribed)
+    for topic in topics:
+        subscribed[topic] = None
+        if b"UN" in name:
+            del subscribed[topic]
+        replies.append([name.lower(), topic.name, count + len(subscribed)])
+    return replies or [[name.lower(), None, count + len(subscribed)]]
+
+
+class Part(TransactionCall):
+    """The transaction of one slot."""
+
+    def reply_from(self, replies: list[Reply]) -> Reply:
+        for call, reply in zip(self.calls, replies[1:], strict=False):
+            call.outcome = reply
+        return super().reply_from(replies)
+
+    def share_outcome(self) -> None:
+        for index, call in enumerate(self.calls):
+            call.outcome = self.outcome[index] if isinstance(self.outcome, list) else self.outcome
+
+
+def parts_of(plans: Sequence[Plan], clustered: bool, watch: Call | None) -> list[Part]:
+    """Return a transaction for each slot. The first has the watched slot, and the commands without keys."""
+    calls = [(call.slot if call.keys or call.is_broadcast else None, call) for each in plans for call in each.calls]
+    first = watch.slot if watch else next((slot for slot, _ in calls if slot is not None), None)
+    groups: dict[int | None, list[Call]] = {first: []}
+    for slot, call in calls:
+        groups.setdefault(slot if clustered and slot is not None else first, []).append(call)
+    return [Part(group, slot) for slot, group in groups.items()]
+
+
+def check_outcomes(calls: Sequence[Call]) -> None:
+    """Raise if a call has got no reply. redis-py raises one error for a whole pipeline, so it must hold for all."""
+    failures = [each.outcome for each in calls if isinstance(each.outcome, errors.ConnectionLost)]
+    if failures:
+        raise for_redis_py(failures[0])
+    for call in calls:
+        if isinstance(call.outcome, errors.ClusterUnavailable) and not isinstance(call.outcome, WatchError):
+            if any(not each.info.reads_only and not isinstance(each.outcome, Exception) for each in calls):
+                raise ConnectionLost(f"some commands have run, but {call.outcome}")
+            raise for_redis_py(call.outcome)
+
+
+def for_redis_py(error: ClientError | ErrorReply) -> Exception:
+    if isinstance(error, ServerError | ErrorReply):
+        parse: Callable[[str], Exception] = BaseParser.parse_error
+        return parse(str(error))
+    return (ConnectionLost if isinstance(error, errors.ConnectionLost) else ClusterUnavailable)(str(error))
+
+
+def converted(reply: Reply, encoder: Encoder | None) -> Reply:
+    """Return the reply as the parser of redis-py would. Without an `encoder`, bytes stay bytes."""
+    if type(reply) is bytes:
+        return reply if encoder is None else reply.decode(encoder.encoding, encoder.encoding_errors)
+    if isinstance(reply, list):
+        return [converted(each, encoder) for each in reply]
+    if isinstance(reply, dict):
+        return {converted(key, encoder): converted(value, encoder) for key, value in reply.items()}
+    if isinstance(reply, set):
+        return {converted(each, encoder) for each in reply}
+    return for_redis_py(reply) if isinstance(reply, ClientError | ErrorReply) else reply
+
+
+class NoRetry:
+    """Stands in for redis-py's `Retry`. It does not even report a failure: a pipeline that watches keys would turn a
+    lost reply to EXEC into a WatchError, after which the caller runs the transaction again.
+    """
+
+    def call_with_retry(self, do: Callable[[], Any], *_arguments: object, **_options: object) -> Any:
+        return do()

@@ -1,0 +1,112 @@
+"""Turns the URLs and arguments of redis-py into the options of a client."""
+
+import warnings
+import weakref
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, Final
+from urllib.parse import quote, unquote, urlencode
+
+from attrs import fields_dict
+from redis.connection import parse_url as parse_url_of_redis_py
+
+from trivet_client import urls
+from trivet_client.options import NAMES_OF_REDIS_PY, Credentials, Options, as_options
+
+_OBJECTS: Final = frozenset({"tls", "credentials", "credentials_refresh_s", "address_remap", "near_cache", "on_event"})
+_PLACE: Final = frozenset({"host", "port", "path", "ssl", "further_hosts", "sentinel_group"})
+# The pool of redis-py takes `max_connections`.
+_OURS: Final = frozenset(
+    {*fields_dict(Options), *NAMES_OF_REDIS_PY, *_PLACE, "credential_provider", "split_transactions"}
+    | {"sentinel_username", "sentinel_password"}
+)
+_IGNORED: Final = urls.IGNORED | {
+    "driver_info": urls.IGNORED["lib_name"],
+    **dict.fromkeys(("socket_type", "cache", "cache_config"), "the client has its own sockets, and `near_cache`"),
+}
+# The connection classes of redis-py keep these as attributes, which libraries read.
+_SHARED: Final = frozenset({"host", "port", "db", "username", "password", "client_name", "protocol", "socket_timeout"})
+_SETTINGS: Final["weakref.WeakValueDictionary[object, Settings]"] = weakref.WeakValueDictionary()
+
+
+class Settings:
+    """All connections with equal arguments share one of these, and through it one client."""
+
+    def __init__(self, arguments: Mapping[str, Any]) -> None:
+        self.arguments = arguments
+        # The client of each form, for as long as a connection uses it.
+        self.clients: weakref.WeakValueDictionary[type, Any] = weakref.WeakValueDictionary()
+        query = {name: getattr(value, "value", value) for name, value in arguments.items() if name not in _PLACE}
+        objects = {name: query.pop(name) for name in _OBJECTS & query.keys()}
+        if (provider := query.pop("credential_provider", None)) is not None:
+            objects["credentials"] = partial(_credentials, provider.get_credentials)
+        split = str(query.pop("split_transactions", False)).lower()
+        if split not in urls.BOOLEANS:
+            raise ValueError("split_transactions must be true or false")
+        self.splits_transactions = urls.BOOLEANS[split]
+        self.url = urls.parse_url(f"{_place(arguments)}?{urlencode(query)}", objects)
+        self.options = as_options(self.url.options)
+        self.sentinel_options = as_options(self.url.sentinel_options)
+        if self.url.group == "":
+            raise ValueError("the URL must name a group: redis+sentinel://host:port/group")
+
+
+def settings_of(arguments: Mapping[str, Any]) -> Settings:
+    key = frozenset(arguments.items())
+    return _SETTINGS.get(key) or _SETTINGS.setdefault(key, Settings(arguments))
+
+
+def divide(arguments: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return the arguments for `Settings`, and those for the connection class of redis-py. Warn of the others."""
+    ours, theirs = {}, {}
+    for name, value in arguments.items():
+        if name in _IGNORED:
+            if value:
+                warn_of(name)
+        elif name in ("redis_connect_func", "command_packer") or (name[:4] == "ssl_" and name not in urls.PARAMETERS):
+            if value:
+                raise TypeError(f"trivet_client cannot honour the argument {name}")
+        elif name in _OURS or name in urls.PARAMETERS:
+            # In redis-py, None stands for the default, and the arguments for TLS count only with `ssl`.
+            if (value is not None or name == "ssl_cert_reqs") and (name[:4] != "ssl_" or arguments.get("ssl")):
+                ours[name] = value
+        else:
+            theirs[name] = value
+    return ours, theirs | {name: ours[name] for name in _SHARED & ours.keys()}
+
+
+def warn_of(name: str) -> None:
+    warnings.warn(f"trivet_client ignores the option {name}: {_IGNORED[name]}", stacklevel=4)
+
+
+def arguments_of_url(url: str) -> dict[str, Any]:
+    """Return what redis-py reads in the URL, with its further hosts and its group. Raises ValueError."""
+    parts = urls.match_url(url)
+    first, _, further = parts["hosts"].partition(",")
+    arguments: dict[str, Any] = {"further_hosts": further} if further else {}
+    path = parts["path"] or ""
+    if parts["sentinel"]:
+        group, _, database = path.strip("/").partition("/")
+        arguments |= {"sentinel_group": unquote(group), "port": 26379}
+        path = f"/{database}"
+    if not parts["unix"] and path.strip("/") and not path.strip("/").isdigit():
+        raise ValueError("the URL has an invalid database")
+    login = parts.string[parts.string.index("//") : parts.start("hosts")]
+    parse: Callable[[str], Any] = parse_url_of_redis_py
+    arguments |= parse(f"{'unix' if parts['unix'] else 'redis'}:{login}{first}{path}?{parts['query'] or ''}")
+    arguments.pop("connection_class", None)
+    return arguments | ({"ssl": True} if parts["tls"] else {})
+
+
+def _place(arguments: Mapping[str, Any]) -> str:
+    if "path" in arguments:
+        return f"unix://{quote(str(arguments['path']))}"
+    host, group = arguments.get("host", "localhost"), arguments.get("sentinel_group")
+    hosts = f"{f'[{host}]' if ':' in host else host}:{arguments.get('port', 6379)},{arguments.get('further_hosts', '')}"
+    scheme = ("rediss" if arguments.get("ssl") or "tls" in arguments else "redis") + "+sentinel" * (group is not None)
+    return f"{scheme}://{hosts.rstrip(',')}/{quote(group or '', safe='')}"
+
+
+def _credentials(provide: Callable[[], tuple[str, ...]]) -> Credentials:
+    *username, password = provide()
+    return username[0] if username else None, password

@@ -1,0 +1,315 @@
+"""redis-py's classes on our client. Each test runs with the blocking classes, and with those for asyncio."""
+
+import asyncio
+import inspect
+import os
+import pickle
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import redis
+import redis.asyncio
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+from tests.support.tools import install_apart
+from trivet_client import ClusterUnavailable, ConnectionLost, redis_py
+from trivet_client.redis_py import asyncio as async_redis_py
+
+pytestmark = pytest.mark.long
+
+# On three primaries, these are on different shards.
+KEYS = ["a", "b", "c"]
+DEADLINE_S = 30
+
+
+class Awaited:
+    """Makes an object of the async form look blocking."""
+
+    def __init__(self, target, loop):
+        self.target, self._loop = target, loop
+
+    def __getattr__(self, name):
+        async def call(*arguments, **options):
+            result = getattr(self.target, name)(*arguments, **options)
+            if inspect.isasyncgen(result):
+                return [each async for each in result]
+            if inspect.isawaitable(result) and not isinstance(result, redis.asyncio.Redis):
+                return await result
+            return Awaited(result, self._loop) if type(result).__module__.startswith("redis.") else result
+
+        return lambda *arguments, **options: asyncio.run_coroutine_threadsafe(
+            call(*arguments, **options), self._loop
+        ).result(DEADLINE_S)
+
+
+@pytest.fixture(params=["blocking", "asyncio"])
+def connect(request):
+    """Return a function like Redis.from_url()."""
+    clients, loop = [], asyncio.new_event_loop()
+    thread = threading.Thread(target=loop.run_forever)
+    thread.start()
+
+    def connect(url, **arguments):
+        if request.param == "blocking":
+            clients.append(redis_py.Redis.from_url(url, **arguments))
+        else:
+            clients.append(Awaited(async_redis_py.Redis.from_url(url, **arguments), loop))
+        return clients[-1]
+
+    yield connect
+    for client in clients:
+        client.close() if request.param == "blocking" else client.aclose()
+    loop.call_soon_threadsafe(loop.stop)
+    thread.join()
+    loop.close()
+
+
+def of_sentinels(group):
+    return f"redis+sentinel://{','.join(f'{host}:{port}' for host, port in group.sentinels)}/{group.service_name}/0"
+
+
+def one_node(cluster, key="a"):
+    node = cluster.primary_of(key)
+    return f"redis://{node.host}:{node.port}"
+
+
+@pytest.fixture(params=["server", "sentinels", "cluster"])
+def url(request):
+    group = request.getfixturevalue(f"trivet_{request.param}")
+    return {"cluster": one_node, "sentinels": of_sentinels}.get(request.param, lambda _: group.url)(group)
+
+
+def next_message(pubsub):
+    message = pubsub.get_message(timeout=DEADLINE_S)
+    return message["type"], message["channel"], message["data"]
+
+
+def test_replies_and_errors_are_those_of_redis_py(connect, url):
+    r = connect(url, decode_responses=True)
+    assert r.set("a", "ä") is True
+    assert r.zadd("b", {"x": 1.5}) == 1
+    assert (r.get("a"), [*map(tuple, r.zrange("b", 0, -1, withscores=True))]) == ("ä", [("x", 1.5)])
+    assert isinstance(r.dump("a"), bytes)
+    with pytest.raises(redis.ResponseError, match="WRONGTYPE"):
+        r.incr("b")
+    with pytest.raises(redis.DataError):
+        r.set("a", None)
+    assert r.register_script("return ARGV[1]").__call__(keys=["c"], args=["x"]) == "x"
+    lock = r.lock("lock", timeout=60)
+    assert (lock.acquire(), r.lock("lock").acquire(blocking=False)) == (True, False)
+    lock.release()
+    assert not r.exists("lock")
+
+
+def test_commands_cover_all_slots_and_shards(connect, url):
+    r = connect(url)
+    values = {b"key%d" % number: b"%d" % number for number in range(40)}
+    assert r.mset(values) is True
+    assert r.mget(["none", *values, "key1"]) == [None, *values.values(), b"1"]
+    assert (r.dbsize(), r.exists(*values, "key1"), r.touch(*values)) == (40, 41, 40)
+    cursor, scanned = r.scan(0, count=7)
+    while cursor:
+        cursor, page = r.scan(cursor, count=7)
+        scanned += page
+    assert set(scanned) == set(r.keys()) == set(r.scan_iter("key*")) == set(values)
+    sha = r.script_load("return 1")
+    assert r.script_exists(sha, "0" * 40) == [True, False]
+    other = connect(url, client_name="other")
+    assert [other.evalsha(sha, 1, key) for key in KEYS] == [1, 1, 1]
+    pipe = r.pipeline(transaction=False)
+    pipe.delete("key1", "key2").unlink("key3", "key4", "none").mget("key4", "key5").dbsize().flushdb().dbsize()
+    assert pipe.execute() == [2, 2, [None, b"5"], 36, True, 0]
+
+
+def test_a_transaction_across_slots_needs_the_option(connect, trivet_cluster):
+    r = connect(one_node(trivet_cluster))
+    for pipe in (r.pipeline().incr("a").incr("b"), r.pipeline().mset({"a": 1, "b": 1}), r.pipeline().flushdb()):
+        with pytest.raises(redis.ResponseError, match="split_transactions"):
+            pipe.execute()
+    with pytest.raises(redis.ResponseError, match="slot"):
+        r.msetnx({"a": 1, "b": 1})
+    assert r.dbsize() == 0
+    r = connect(one_node(trivet_cluster) + "?split_transactions=true")
+    assert r.pipeline().incr("a").incrby("b", 5).incr("a").mget(KEYS).execute() == [1, 5, 2, [b"2", b"5", None]]
+    # A refused command discards only the transaction of its slot.
+    first, second = r.pipeline().incr("a").execute_command("SET", "b").execute(raise_on_error=False)
+    assert (first, isinstance(second, redis.ResponseError)) == (3, True)
+    with pytest.raises(redis.ResponseError, match="slot"):
+        r.pipeline().incr("a").rename("a", "b").execute()
+    assert r.get("a") == b"3"
+
+
+@pytest.mark.parametrize("changed", ["a", "{a}2", "other"])
+def test_watch(connect, url, changed):
+    r = connect(url, split_transactions=True)
+    pipe = r.pipeline()
+    pipe.watch("a")
+    pipe.watch("{a}2")
+    assert (pipe.get("a"), pipe.get("b")) == (None, None)
+    r.set(changed, 1)
+    pipe.multi()
+    pipe.incr("b").incr("{a}3")
+    if changed == "other":
+        assert pipe.execute() == [1, 1]
+    else:
+        with pytest.raises(redis.WatchError):
+            pipe.execute()
+        assert r.exists("b", "{a}3") == 0
+
+
+@pytest.mark.trivet_sentinels(sync=True)
+@pytest.mark.parametrize("is_changed", [False, True])
+def test_a_second_watch_hides_no_change_from_a_new_connection(connect, trivet_sentinels, is_changed):
+    r = connect(of_sentinels(trivet_sentinels))
+    pipe = r.pipeline()
+    pipe.watch("a")
+    r.set("a" if is_changed else "c", 1)
+    pipe.watch("b")
+    r.client_kill_filter(_type="normal")
+    pipe.multi()
+    pipe.incr("count")
+    if is_changed:
+        with pytest.raises(redis.WatchError):
+            pipe.execute()
+    else:
+        assert pipe.execute() == [1]
+
+
+@pytest.mark.filterwarnings("ignore:.*[Rr]etry")
+def test_a_lost_reply_doubles_no_write(connect, trivet_cluster):
+    with pytest.warns(UserWarning, match="ignores the option retry"):
+        r = connect(trivet_cluster.url, retry=Retry(NoBackoff(), 5))
+    with trivet_cluster.reply_lost("INCRBY"), pytest.raises(redis.ConnectionError) as caught:
+        r.incrby("a", 1)
+    assert isinstance(caught.value, ConnectionLost)
+    # redis-py would raise a WatchError, after which callers try again.
+    pipe = r.pipeline()
+    pipe.watch("a")
+    pipe.multi()
+    with trivet_cluster.reply_lost("EXEC"), pytest.raises(ConnectionLost):
+        pipe.incr("a").execute()
+    with trivet_cluster.reply_lost("GET"):
+        assert r.get("a") == b"2"
+
+
+@pytest.mark.trivet_sentinels(sync=True)
+def test_with_synchronous_replication_a_lost_reply_is_no_error(connect, trivet_sentinels):
+    r = connect(of_sentinels(trivet_sentinels))
+    with trivet_sentinels.reply_lost("INCRBY"):
+        assert r.incrby("a", 1) == 1
+    with trivet_sentinels.primary_killed():
+        assert r.incrby("a", 1) == 2
+
+
+@pytest.mark.trivet_cluster(replicas=0, down_after_ms=60_000)
+def test_an_error_tells_whether_a_part_has_run(connect, trivet_cluster):
+    r, dead = connect(trivet_cluster.url, retry_timeout_s=1), trivet_cluster.primary_of("a")
+    assert r.dbsize() == 0
+    trivet_cluster.kill(dead)
+    with pytest.raises(redis.ConnectionError) as caught:
+        r.get("a")
+    assert isinstance(caught.value, ClusterUnavailable)
+    with pytest.raises(ConnectionLost, match="some commands have run"):
+        r.pipeline(transaction=False).incr("a").incr("b").execute()
+    assert r.get("b") == b"1"
+
+
+def test_a_kill_of_the_node_in_the_url(connect, trivet_cluster):
+    address = one_node(trivet_cluster)
+    r = connect(address)
+    assert r.pipeline(transaction=False).set("a", 1).wait(1, 20_000).execute() == [True, 1]
+    pubsub = r.pubsub()
+    pubsub.subscribe("a")
+    assert next_message(pubsub) == ("subscribe", b"a", 1)
+    with trivet_cluster.primary_killed("a"):
+        assert r.get("a") == b"1"
+        assert connect(address, client_name="later").incr("a") == 2
+        assert any(r.publish("a", "after") >= 0 and pubsub.get_message(timeout=0.2) for _ in range(100))
+
+
+def test_a_subscriber_behind_sentinels_follows_a_failover(connect, trivet_sentinels):
+    r = connect(of_sentinels(trivet_sentinels))
+    pubsub = r.pubsub(ignore_subscribe_messages=True)
+    pubsub.psubscribe("news*")
+    with trivet_sentinels.primary_killed():
+        assert r.set("a", 1)
+        assert any(r.publish("news1", "after") and pubsub.get_message(timeout=0.2) for _ in range(10_000))
+
+
+def test_confirmations_and_messages_keep_their_order(connect, url):
+    r = connect(url)
+    pubsub = r.pubsub()
+    pubsub.subscribe("a", "b")
+    assert [next_message(pubsub) for _ in range(2)] == [("subscribe", b"a", 1), ("subscribe", b"b", 2)]
+    assert (pubsub.get_message(), r.pubsub_numsub("a", "c")) == (None, [(b"a", 1), (b"c", 0)])
+    r.publish("a", "x")
+    assert next_message(pubsub) == ("message", b"a", b"x")
+    with ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(next_message, pubsub)
+        pubsub.unsubscribe("a")
+        assert waiting.result() == ("unsubscribe", b"a", 1)
+
+
+def test_commands_that_change_the_connection(connect, trivet_server):
+    r = connect(trivet_server.url)
+    assert (r.set("a", 1), r.client_setname("worker"), r.client_getname()) in [
+        (True, True, n) for n in ("worker", b"worker")
+    ]
+    assert (r.select(1), r.get("a")) == (True, None)
+    with pytest.raises(redis.ResponseError, match="out of range"):
+        r.select(999)
+    with pytest.raises(redis.AuthenticationError):
+        r.auth("wrong", "nobody")
+    with pytest.raises(redis.ResponseError, match="cannot run WAIT"):
+        r.wait(0, 1)
+    assert (r.select(0), r.get("a")) == (True, b"1")
+
+
+@pytest.mark.parametrize("module", [redis_py, async_redis_py])
+def test_no_argument_is_ignored_in_silence(module):
+    for arguments in ({"redis_connect_func": print}, {"ssl": True, "ssl_validate_ocsp": True}, {"unknown": 1}):
+        with pytest.raises(TypeError, match=[*arguments][-1]):
+            module.Redis(**arguments)
+    with pytest.raises(TypeError, match="bypass"):
+        module.Redis(connection_pool=redis.ConnectionPool())
+    for address in ("redis://one/?split_transactions=maybe", "redis+sentinel://one", "redis://one/x", "one:1"):
+        with pytest.raises(ValueError, match=r"URL|split_transactions"):
+            module.Redis.from_url(address)
+    with pytest.warns(UserWarning, match="socket_read_size"):
+        module.Redis(socket_read_size=1)
+    with pytest.warns(UserWarning, match="retry"):
+        module.Redis().set_retry(Retry(NoBackoff(), 1))
+
+
+@pytest.mark.unix("fork")
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_child_process_and_a_pool_of_redis_py(trivet_cluster):
+    node = trivet_cluster.nodes[0]
+    r = redis_py.Redis(node.host, node.port)
+    assert isinstance(r, redis.Redis)
+    assert r.incr("a") == 1
+    if (pid := os.fork()) == 0:
+        try:
+            r.mset({"b": r.incr("a"), "c": 3})
+            r.close()
+        finally:
+            os._exit(0)
+    os.waitpid(pid, 0)
+    # rq hands its client to another process in this way.
+    kind, host = pickle.loads(pickle.dumps((r.connection_pool.connection_class, r.get_connection_kwargs()["host"])))
+    plain = redis.Redis(connection_pool=redis.BlockingConnectionPool(connection_class=kind, host=host, port=node.port))
+    assert r.mget(KEYS) == plain.mget(KEYS) == [b"2", b"2", b"3"]
+
+
+@pytest.mark.release
+@pytest.mark.whole_path
+def test_the_oldest_redis_py():
+    path = os.pathsep.join([str(install_apart("redis==6.2.0")), os.environ.get("PYTHONPATH", "")])
+    code = "import sys, pytest, redis; assert redis.VERSION == (6, 2, 0); sys.exit(pytest.main(sys.argv[1:]))"
+    command = [sys.executable, "-c", code, "-q", "--up-to", "long", __file__]
+    done = subprocess.run(command, env=os.environ | {"PYTHONPATH": path}, capture_output=True, text=True, check=False)
+    assert (done.returncode, " passed" in done.stdout) == (0, True), done.stdout + done.stderr
