@@ -5,6 +5,7 @@ From the top layer down:
     pytest_plugin/  the fixtures and options of the test kit
     internal/       what checks Trivet itself: `trivet simulate`, `trivet bench` and `trivet drill frameworks`
     drills/         `trivet drill`: faults of real servers, and their effect on an application
+    lint/           `trivet lint`: what a cluster would refuse
     testing/        the test kit: servers that tests start and break
     faults/         how faults are caused
     servers/        all code that starts servers: as processes, in containers or on the simulated host; `trivet up`
