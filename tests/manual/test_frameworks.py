@@ -1,4 +1,4 @@
-"""The files of docs/proxy.md, in real workers and web servers, keep working when a primary is killed."""
+"""The files of docs/proxy.md and docs/to-a-cluster.md, in real workers and web servers, outlast a killed primary."""
 
 import os
 import re
@@ -133,7 +133,7 @@ urlpatterns = [path(view.__name__, view) for view in (fill, visit, forget, clear
 
 
 def test_django_keeps_its_sessions_and_its_cache(project, cluster):
-    project.save(examples("docs/proxy.md", "python", "Django"), node_ports(cluster))
+    project.save(examples("docs/to-a-cluster.md", "python", "Django"), node_ports(cluster))
     project.append("settings.py", DJANGO_SETTINGS)
     project.append("views.py", DJANGO_VIEWS)
     gunicorn = "gunicorn django.core.wsgi:get_wsgi_application() --env DJANGO_SETTINGS_MODULE=settings"
@@ -149,8 +149,8 @@ def test_django_keeps_its_sessions_and_its_cache(project, cluster):
 
 @pytest.mark.release
 def test_fastapi_keeps_its_carts(project, cluster):
-    project.save(examples("docs/proxy.md", "python", "FastAPI"), node_ports(cluster))
-    assert "`uvicorn shop:app`" in PAGE
+    project.save(examples("docs/to-a-cluster.md", "python", "FastAPI"), node_ports(cluster))
+    assert "`uvicorn shop:app`" in (ROOT / "docs/to-a-cluster.md").read_text()
     with project.serving("uvicorn shop:app --fd {fd}") as browser:
         assert browser.put("/carts/ada/tea?count=2").status_code == 200
 
