@@ -87,6 +87,8 @@ async def main(name):
 asyncio.run(main("asyncio"))
 if importlib.util.find_spec("trio"):
     importlib.import_module("trio").run(main, "trio")
+if importlib.util.find_spec("redis"):
+    print("redis-py", trivet_client.redis_py.Redis.from_url(sys.argv[1]).incr("count"))
 """
 
 
@@ -191,10 +193,9 @@ def test_the_client_alone_with_its_lowest_dependencies_and_trio(folder, source, 
     )
     oldest = PROJECT["requires-python"].removeprefix(">=")
     python = sys.executable if sys.version.startswith(f"{oldest}.") else conda_program("python", oldest)
-    lowest = [each.replace(">=", "==") for each in CLIENT["dependencies"]]
+    lowest = [each.replace(">=", "==") for each in CLIENT["dependencies"] + CLIENT["optional-dependencies"]["redis-py"]]
     install(folder, f"trivet-client[redis-py] @ {url}#subdirectory=cluster_client", *lowest, "trio", python=python)
-    run(folder, "venv/bin/python", "-c", "import redis")
-    assert use_client(folder) == ["blocking 1", "asyncio 2", "trio 3"]
+    assert use_client(folder) == ["blocking 1", "asyncio 2", "trio 3", "redis-py 4"]
 
 
 def test_the_client_alone_has_the_bounds_of_the_whole():
@@ -227,7 +228,7 @@ def test_from_the_wheel_with_the_lowest_dependencies(folder, source, built):
     optional = PROJECT["optional-dependencies"]
     for_development = {"quick", "test", "windows-test", "docs", "bounds", "compile"}
     # The README's test needs a newer redis-py than the benchmarks do, and Celery needs a newer click than Trivet does.
-    omitted = for_development | {"bench", "libraries", "training", "frameworks", "arq"}
+    omitted = for_development | {"bench", "libraries", "training", "frameworks", "arq", "redis-py"}
     extras = [each for name in optional.keys() - omitted for each in optional[name]]
     lowest = [each.replace(">=", "==") for each in (*SETTINGS["tool"]["trivet"]["dependencies"], *extras)]
     install(folder, built["wheel"], *lowest, "redis", "django==5.2", *TEST_PACKAGES, python=python)
