@@ -11,6 +11,7 @@ from typing import Any, Final
 import click
 from click.core import ParameterSource
 
+from trivet_client import Options
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
 from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.cli.run import run_command
@@ -26,6 +27,7 @@ from trivet_wire.reply_reader import ErrorReply
 
 _ONLY_WITH_ON: Final = ("seconds", "user", "password", "tls", "cacert", "cert", "key")
 _ONLY_WITH_COMMAND: Final = ("server", "port", "settings")
+_SECONDS: Final = click.FloatRange(0, min_open=True)
 _COST: Final = (
     "MONITOR makes the server copy each command with its values to this process, which can halve its throughput. "
     f"If lint falls {LAG_MAX_S:g} s behind, it stops."
@@ -46,36 +48,19 @@ _COST: Final = (
 @click.option("--port", type=click.IntRange(0, 65535), help="Port of the temporary node.  [default: a free one]")
 @click.option("--set", "settings", multiple=True, metavar="NAME=VALUE", help="A setting of redis.conf. Repeatable.")
 @click.option("--on", "address", metavar="HOST:PORT", help=f"Watch a running Redis, Valkey or Trivet. {_COST}")
-@click.option(
-    "--for",
-    "seconds",
-    type=click.FloatRange(0, min_open=True),
-    default=10,
-    show_default=True,
-    metavar="SECONDS",
-    help="With --on: watch this long. Ctrl-C ends that early.",
-)
+@click.option("--for", "seconds", type=_SECONDS, default=10, metavar="SECONDS", help="Time for --on.  [default: 10]")
 @connection_options
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @click.pass_context
-def lint(
-    context: click.Context,
-    /,
-    *,
-    command: tuple[str, ...],
-    address: str | None,
-    seconds: float,
-    ignored: tuple[str, ...],
-    as_json: bool,
-    **options: Any,
-) -> None:
+def lint(context: click.Context, /, *, command: tuple[str, ...], address: str | None, **options: Any) -> None:
     """List what a cluster would refuse or answer only in part, with a remedy for each finding.
 
     COMMAND runs with a temporary single node in REDIS_URL, as in `trivet run`. With --on instead, lint watches the
-    clients of a running server, and changes nothing there. The options for connections are for --on.
+    clients of a running server until the time is over or Ctrl-C, and changes nothing. Connection options are for --on.
     The exit status is 0 without findings or with only warnings, 1 with findings, 3 if lint has seen no traffic or has
     missed some, and 4 if COMMAND has failed.
     """
+    seconds, ignored, as_json = map(options.pop, ("seconds", "ignored", "as_json"))
     _check_options(context, bool(command), address is not None)
     try:
         linter = Linter(report := Report(), ignored)
@@ -92,7 +77,7 @@ def lint(
         raise
     except click.ClickException as error:
         # Its usual status would mean findings.
-        report.add_gap(f"lint could not watch: {error.message}")
+        report.gaps.add(f"lint could not watch: {error.message}")
     linter.finish()
     echo(json.dumps(report.document(), indent=2) if as_json else "\n".join(report.lines()))
     context.exit(EXIT_STATUS[report.status])
@@ -110,7 +95,7 @@ def _check_options(context: click.Context, has_command: bool, has_address: bool)
 def _watch_command(linter: Linter, command: tuple[str, ...], choice: ServerChoice) -> int:
     group = choice.applied_to(GroupSpec()).group()
     with group, Lender(group, "trivet lint") as lender:
-        watch, has_ended = Watch(linter, group.servers[0].direct_address), threading.Event()
+        watch, has_ended = Watch(linter, group.servers[0].direct_address, Options()), threading.Event()
         start_without_signals(thread := threading.Thread(target=watch.follow, args=[has_ended.is_set]))
         try:
             return run_command(command, lender.variables())
@@ -121,9 +106,8 @@ def _watch_command(linter: Linter, command: tuple[str, ...], choice: ServerChoic
 
 
 def _watch_server(linter: Linter, address: str, seconds: float, connection: dict[str, Any]) -> None:
-    options = client_options(**connection)
     try:
-        watch = Watch(linter, address_of(address), connection["user"], connection["password"], options.tls)
+        watch = Watch(linter, address_of(address), client_options(**connection))
     except (OSError, ErrorReply) as error:
         raise click.ClickException(f"{address}: {error}") from error
     with interrupt_delayed() as signals:

@@ -13,7 +13,7 @@ from trivet_wire.command_facts import GROUPS, KeyPlace
 from trivet_wire.option_keys import KEY_FINDERS
 
 SCRIPTS: Final = frozenset([b"eval", b"eval_ro", b"evalsha", b"evalsha_ro", b"fcall", b"fcall_ro"])
-_PLACES: Final = {name: places for places, _, names in GROUPS for name in names.encode().split()}
+PLACES: Final = {name: places for places, _, names in GROUPS for name in names.encode().split()}
 # An address of IPv6 has brackets of its own.
 _HEAD: Final = re.compile(rb'(\d+\.\d+) \[(\d+) (.*?)\] (?=")')
 _WORD: Final = re.compile(rb'"((?:[^"\\]++|\\.)*+)"')
@@ -32,15 +32,8 @@ class Call:
     name: bytes
     words: Sequence[bytes]
     key_indices: Sequence[int]
-
-    @property
-    def keys(self) -> list[bytes]:
-        """Shard channels count as keys, because they have slots too."""
-        return [self.words[index] for index in self.key_indices]
-
-    @property
-    def is_known(self) -> bool:
-        return self.name in _PLACES
+    # Shard channels count as keys, because they have slots too.
+    keys: Sequence[bytes]
 
     @property
     def title(self) -> str:
@@ -82,14 +75,15 @@ def parse_call(line: bytes) -> Call | None:
         name = words[0].lower()
     except (ValueError, IndexError):
         return None
-    return Call(float(head[1]), int(head[2]), head[3], name, words, _key_indices(name, words))
+    indices = _key_indices(name, words)
+    return Call(float(head[1]), int(head[2]), head[3], name, words, indices, [words[index] for index in indices])
 
 
 def _key_indices(name: bytes, words: Sequence[bytes]) -> list[int]:
     # These are all commands that have keys behind a keyword.
     if name in KEY_FINDERS:
         return KEY_FINDERS[name](words)
-    places = _PLACES.get(name) or _PLACES.get(b"|".join(words[:2]).lower(), ())
+    places = PLACES.get(name) or PLACES.get(b"|".join(words[:2]).lower(), ())
     return [index for place in places for index in _indices_at(place, words)]
 
 

@@ -14,10 +14,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import Final
 
-import attrs
-
 from trivet_deploy.faults.activities import Patterns
-from trivet_deploy.lint.calls import SCRIPTS, Call, shown
+from trivet_deploy.lint.calls import PLACES, SCRIPTS, Call, shown
 from trivet_deploy.lint.report import Finding, Report
 from trivet_deploy.lint.rules import HOT_TAG, RULES, RULES_BY_NAME, Case, Request, Rule, hashed_part
 from trivet_wire.glob import glob_match
@@ -29,19 +27,8 @@ _SENTINEL_CHANNEL: Final = b"__sentinel__:hello"
 _OPEN_TRANSACTIONS_MAX: Final = 10_000
 # A longer request is judged in parts.
 _CALLS_MAX: Final = 10_000
-_UNKNOWN_NAMES_MAX: Final = 20
+_NOTES_MAX: Final = 20
 _HOT_CALLS_MIN: Final = 100
-
-
-@attrs.define
-class _Unfinished:
-    """A request whose further lines may still come."""
-
-    test: str | None
-    is_transaction: bool
-    has_multi: bool = False
-    calls: list[Call] = attrs.Factory(list)
-    inner: list[tuple[Call, Call]] = attrs.Factory(list)
 
 
 class Linter:
@@ -59,11 +46,9 @@ class Linter:
                 raise ValueError(f"{name!r} is not one of the rules: {', '.join(RULES_BY_NAME)}")
             self._ignored[name].append(text if colon else "*")
         self._patterns = Patterns()
-        self._transactions: dict[bytes, _Unfinished] = {}
+        self._transactions: dict[bytes, Request] = {}
         # The script that runs, with its request.
-        self._script: tuple[Call, _Unfinished] | None = None
-        self._unknown_names: set[str] = set()
-        self._has_unix_transactions = False
+        self._script: tuple[Call, Request] | None = None
         self._calls_with_keys = 0
         # By slot: the calls whose first key has a hash tag, and the first of those keys with its example and test.
         self._tagged_calls: Counter[int] = Counter()
@@ -75,7 +60,7 @@ class Linter:
             self._end_script()
             self._feed_from_client(call)
         elif self._script is None:
-            self.report.add_gap("the server shows the commands of a script without their script")
+            self.report.gaps.add("the server shows the commands of a script without their script")
         else:
             script, request = self._script
             request.inner.append((script, call))
@@ -92,31 +77,33 @@ class Linter:
             request.has_multi |= name == b"multi"
         elif request is None or not request.has_multi:
             # A client can send the reads between WATCH and MULTI to any shard.
-            request = _Unfinished(self.test, is_transaction=False)
-        request.calls.append(call)
+            request = Request(self.test, is_transaction=False)
+        request.add(call)
         self._limit(request)
         if name in SCRIPTS:
             self._script = call, request
         elif not request.is_transaction:
             self._judge(request)
 
-    def _begin_transaction(self, client: bytes) -> _Unfinished:
+    def _begin_transaction(self, client: bytes) -> Request:
         if len(self._transactions) >= _OPEN_TRANSACTIONS_MAX:
             self._judge(self._transactions.pop(next(iter(self._transactions))))
-        self._has_unix_transactions |= client.startswith(b"unix:")
-        return self._transactions.setdefault(client, _Unfinished(self.test, is_transaction=True))
+        if client.startswith(b"unix:"):
+            self.report.notes.add("The clients of a Unix socket look alike, so their transactions may be mixed up.")
+        return self._transactions.setdefault(client, Request(self.test, is_transaction=True))
 
     def _end_script(self) -> None:
         if self._script is not None and not self._script[1].is_transaction:
             self._judge(self._script[1])
         self._script = None
 
-    def _limit(self, request: _Unfinished) -> None:
+    def _limit(self, request: Request) -> None:
         if len(request.calls) + len(request.inner) >= _CALLS_MAX:
             self._judge(request)
             # The next part must have the slot of this one.
-            request.calls = [call for call in request.calls if call.key_indices][:1] or request.calls[:1]
-            request.inner = []
+            first = next((call for call in request.calls if call.keys), request.calls[0])
+            request.calls, request.inner, request.keys, request.slots = [], [], [], set()
+            request.add(first)
 
     def finish(self) -> None:
         """Judge what is unfinished, and the run as a whole. Call this once."""
@@ -126,37 +113,24 @@ class Linter:
         for slot, count in self._tagged_calls.most_common(1):
             if count >= _HOT_CALLS_MIN and 2 * count > self._calls_with_keys:
                 key, example, test = self._first_tagged[slot]
-                remedy = (
-                    f"The tag has {count / self._calls_with_keys:.0%} of the commands with keys. "
-                    "If one shard cannot carry that load, use a tag for each user, queue or other unit."
-                )
+                remedy = f"If one shard cannot carry {count / self._calls_with_keys:.0%} of the load, use several tags."
                 self._add(HOT_TAG, Case(f"{{{shown(hashed_part(key))}}}", [key], example, remedy), test, count)
-        if self._unknown_names:
-            self.report.notes.append(
-                f"The keys of these commands are unknown: {', '.join(sorted(self._unknown_names))}."
-            )
-        if self._has_unix_transactions:
-            self.report.notes.append(
-                "MONITOR does not tell the clients of a Unix socket apart. If several have worked at the same time, "
-                "findings about their transactions can be wrong or missing. Let them connect by TCP."
-            )
 
     def _count(self, call: Call) -> None:
         self.report.commands += call.name not in _IDLE and _SENTINEL_CHANNEL not in call.words[1:2]
-        if not call.is_known and len(self._unknown_names) < _UNKNOWN_NAMES_MAX:
-            self._unknown_names.add(call.title)
-        if call.key_indices:
+        if call.name not in PLACES and len(self.report.notes) < _NOTES_MAX:
+            self.report.notes.add(f"The keys of {call.title} are unknown, and were not checked.")
+        if call.keys:
             self._calls_with_keys += 1
-            if has_hash_tag(key := call.words[call.key_indices[0]]):
+            if has_hash_tag(key := call.keys[0]):
                 self._tagged_calls[slot := key_slot(key)] += 1
                 if slot not in self._first_tagged:
                     self._first_tagged[slot] = key[:1000], call.example, self.test
 
-    def _judge(self, unfinished: _Unfinished) -> None:
-        request = Request(unfinished.calls, unfinished.inner, unfinished.is_transaction)
+    def _judge(self, request: Request) -> None:
         for rule in RULES:
             for case in rule.find(request):
-                self._add(rule, case, unfinished.test)
+                self._add(rule, case, request.test)
 
     def _add(self, rule: Rule, case: Case, test: str | None, count: int = 1) -> None:
         if self._is_ignored(rule, case):
@@ -173,7 +147,7 @@ class Linter:
         return bool(case.keys) and all(any(glob_match(glob, key) for glob in globs) for key in case.keys)
 
 
-def _ends_transaction(call: Call, request: _Unfinished) -> bool:
+def _ends_transaction(call: Call, request: Request) -> bool:
     if call.name in (b"unwatch", b"auth", b"hello", b"client"):
         # A handshake belongs to a new connection with the same address. Inside MULTI, these commands were queued.
         is_handshake = call.name != b"client" or b"".join(call.words[1:2]).lower() in (b"setinfo", b"setname")

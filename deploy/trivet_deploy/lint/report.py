@@ -36,8 +36,8 @@ class Report:
 
     commands: int = 0
     ignored: int = 0
-    gaps: list[str] = attrs.Factory(list)
-    notes: list[str] = attrs.Factory(list)
+    gaps: set[str] = attrs.Factory(set)
+    notes: set[str] = attrs.Factory(set)
     command_status: int | None = None
     _groups: dict[tuple[str, ...], Finding] = attrs.field(factory=dict, init=False)
 
@@ -51,15 +51,12 @@ class Report:
         known.count += finding.count
         known.patterns = sorted({*known.patterns, *patterns})[:_PATTERNS_MAX]
 
-    def add_gap(self, reason: str) -> None:
-        self.gaps += [reason] * (reason not in self.gaps)
-
     def merge(self, document: dict[str, Any]) -> None:
         """Add the document() of another process."""
         self.commands += document["commands"]
         self.ignored += document["ignored"]
-        self.gaps = list(dict.fromkeys(self.gaps + document["gaps"]))
-        self.notes = list(dict.fromkeys(self.notes + document["notes"]))
+        self.gaps.update(document["gaps"])
+        self.notes.update(document["notes"])
         for fields in document["findings"]:
             self.add(Finding(**{name: fields[name] for name in attrs.fields_dict(Finding)}))
 
@@ -81,8 +78,9 @@ class Report:
 
     def document(self) -> dict[str, Any]:
         findings = [{**attrs.asdict(each), "severity": RULES_BY_NAME[each.rule].severity} for each in self.findings]
-        counts = attrs.asdict(self, filter=lambda field, _: field.init)
-        return {"status": self.status, **counts, "findings": findings}
+        counts = {"command_status": self.command_status, "commands": self.commands, "ignored": self.ignored}
+        doubts = {"gaps": sorted(self.gaps), "notes": sorted(self.notes)}
+        return {"status": self.status, **counts, **doubts, "findings": findings}
 
     def lines(self) -> Iterator[str]:
         """Yield the report for people, without control characters."""
@@ -97,8 +95,8 @@ class Report:
                 elif text:
                     yield line
             yield ""
-        yield from (printable(f"Note: {note}") for note in self.notes)
-        yield from (printable(f"Error: commands are missing, because {gap}.") for gap in self.gaps)
+        yield from (printable(f"Note: {note}") for note in sorted(self.notes))
+        yield from (printable(f"Error: commands are missing, because {gap}.") for gap in sorted(self.gaps))
         if self.commands:
             findings = _counted(self._obstacles, "finding")
             warnings = _counted(len(self._groups) - self._obstacles, "warning")

@@ -9,6 +9,7 @@ rules appear in JSON and after `--ignore`.
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import pairwise
 from typing import Final
 
 import attrs
@@ -32,23 +33,22 @@ _NOTIFICATION: Final = re.compile(rb"__key(space@|event@|[a-z]*[*?])")
 _CALLS_SHOWN: Final = 6
 
 
-@attrs.frozen
+@attrs.define
 class Request:
     """`calls` are those of the client. `inner` has each command of a script, behind the call of that script."""
 
-    calls: Sequence[Call]
-    inner: Sequence[tuple[Call, Call]] = ()
-    is_transaction: bool = False
-    keys: Sequence[bytes] = attrs.field(init=False)
-    slots: frozenset[int] = attrs.field(init=False)
+    test: str | None
+    is_transaction: bool
+    has_multi: bool = False
+    calls: list[Call] = attrs.Factory(list)
+    inner: list[tuple[Call, Call]] = attrs.Factory(list)
+    keys: list[bytes] = attrs.Factory(list)
+    slots: set[int] = attrs.Factory(set)
 
-    @keys.default
-    def _keys(self) -> Sequence[bytes]:
-        return [key for call in self.calls for key in call.keys]
-
-    @slots.default
-    def _slots(self) -> frozenset[int]:
-        return frozenset(map(key_slot, self.keys))
+    def add(self, call: Call) -> None:
+        self.calls.append(call)
+        self.keys += call.keys
+        self.slots.update(map(key_slot, call.keys))
 
     @property
     def all_calls(self) -> list[Call]:
@@ -116,8 +116,7 @@ def _cross_slot_command(request: Request) -> Iterator[Case]:
 def _cross_slot_transaction(request: Request) -> Iterator[Case]:
     if len(request.slots) > 1 and request.is_transaction:
         advice = f"If it need not be atomic, {_CLIENT} with split_transactions=True runs one transaction for each slot."
-        can_split = all(_can_run_apart(call) for call in request.calls)
-        yield _whole(request, advice if can_split else "")
+        yield _whole(request, advice if all(map(_can_run_apart, request.calls)) else "")
 
 
 def _can_run_apart(call: Call) -> bool:
@@ -133,7 +132,9 @@ def _undeclared_key(request: Request) -> Iterator[Case]:
     # A script without keys runs on the shard of its transaction. Outside of one, it runs on any shard.
     for script, call in request.inner:
         if keys := [key for key in call.keys if key_slot(key) not in request.slots]:
-            remedy = f"Pass a key of that slot in KEYS. {_tag_advice([*request.keys[:1], *keys])}"
+            remedy = "Pass the script's keys in KEYS, and give them one hash tag."
+            if request.keys:
+                remedy = _tag_advice([request.keys[0], *keys])
             yield Case(script.title, keys, f"{script.example} runs {call.example}", remedy)
 
 
@@ -183,19 +184,12 @@ def _one_shard(request: Request) -> Iterator[Case]:
         if call.name in _SENT_TO_ALL or call.name == b"randomkey":
             is_plain = call.name in _SENT_TO_ALL and not request.is_transaction and call.client != b"lua"
             remedy = f"Send it to each primary, as {_CLIENT} does." if is_plain else "Send it to each primary, alone."
-            patterns = _key_filter(call)
+            words = [b"match", *call.words[1:]] if call.name == b"keys" else call.words[2:]
+            patterns = [value for word, value in pairwise(words) if word.lower() == b"match"][:1]
             yield Case(call.title, patterns, " ".join([call.title, *map(shown, patterns)]), remedy)
         elif call.name == b"pubsub" and b"".join(call.words[1:2]).lower() in _OF_ONE_NODE:
             title = f"PUBSUB {call.words[1].upper().decode()}"
             yield Case(title, (), title, "Ask each node, and add up the replies.")
-
-
-def _key_filter(call: Call) -> Sequence[bytes]:
-    if call.name == b"scan":
-        return [
-            value for word, value in zip(call.words[2::2], call.words[3::2], strict=False) if word.lower() == b"match"
-        ]
-    return call.words[1:2] if call.name == b"keys" else ()
 
 
 def _keyspace_notifications(request: Request) -> Iterator[Case]:
@@ -209,11 +203,6 @@ def _keyspace_notifications(request: Request) -> Iterator[Case]:
 def _same_slot_by_chance(request: Request) -> Iterator[Case]:
     if len(request.slots) == 1 and len(set(map(hashed_part, request.keys))) > 1:
         yield _whole(request)
-    elif len(request.slots) == 1:
-        first = request.keys[0]
-        for script, call in request.inner:
-            if keys := [k for k in call.keys if key_slot(k) in request.slots and hashed_part(k) != hashed_part(first)]:
-                yield Case(script.title, keys, f"{script.example} runs {call.example}", _tag_advice([first, *keys]))
 
 
 # Only a whole run shows this one, so the linter finds its case.

@@ -1,13 +1,12 @@
 """The connection that receives the lines of MONITOR. It sends only AUTH, INFO, MONITOR and PING."""
 
-import contextlib
 import math
 import socket
-import ssl
 import time
 from collections.abc import Callable
 from typing import Final
 
+from trivet_client import Options
 from trivet_deploy.lint.calls import parse_call
 from trivet_deploy.lint.linter import Linter
 from trivet_wire.addresses import Address
@@ -22,28 +21,18 @@ _RECEIVE_BYTES: Final = 65536
 
 
 class Watch:
-    """Feeds a linter. If the connection breaks, the linter's report gets a gap.
+    """Feeds a linter. A break is a gap in its report. Raises OSError or ErrorReply if MONITOR cannot begin."""
 
-    Raises OSError or ErrorReply if MONITOR cannot begin.
-    """
-
-    def __init__(
-        self,
-        linter: Linter,
-        address: Address,
-        user: str | None = None,
-        password: str | None = None,
-        tls: ssl.SSLContext | None = None,
-    ) -> None:
+    def __init__(self, linter: Linter, address: Address, options: Options) -> None:
         self._linter = linter
         self._reader = reply_reader()
         self._socket = socket.create_connection((address.host, address.port), _TIMEOUT_S)
         self.is_open = True
         try:
-            if tls is not None:
-                self._socket = tls.wrap_socket(self._socket, server_hostname=address.host)
-            if user or password:
-                checked(self._call("AUTH", *filter(None, [user]), password or ""))
+            if options.tls is not None:
+                self._socket = options.tls.wrap_socket(self._socket, server_hostname=address.host)
+            if options.username or options.password:
+                checked(self._call("AUTH", *filter(None, [options.username]), options.password or ""))
             self._check_role()
             checked(self._call("MONITOR"))
         except BaseException:
@@ -56,7 +45,7 @@ class Watch:
         if info.get("cluster_enabled") == "1":
             raise ErrorReply("it is a node of a cluster already, and MONITOR does not show what it refuses")
         if info.get("role") == "slave":
-            self._linter.report.add_gap("the server is a replica, which does not see the requests to its primary")
+            self._linter.report.gaps.add("the server is a replica, which does not see the requests to its primary")
 
     def _call(self, *arguments: Argument) -> Reply:
         self._socket.sendall(encode_request(arguments))
@@ -75,7 +64,7 @@ class Watch:
         if isinstance(line, bytes) and (call := parse_call(line)):
             self._linter.feed(call)
             return call.time_s
-        self._linter.report.add_gap("the server has sent lines in an unknown format")
+        self._linter.report.gaps.add("the server has sent lines in an unknown format")
         return None
 
     def follow(self, is_over: Callable[[], bool], lag_max_s: float = math.inf) -> None:
@@ -110,6 +99,5 @@ class Watch:
     def _close(self, gap: str | None = None) -> None:
         self.is_open = False
         if gap is not None:
-            self._linter.report.add_gap(gap)
-        with contextlib.suppress(OSError):
-            self._socket.close()
+            self._linter.report.gaps.add(gap)
+        self._socket.close()

@@ -2,7 +2,8 @@
 
 Each starts its servers once a session, when the first test needs them. Before each test that uses it, everything that
 the last test has done is undone. docs/testing.md describes the options and markers. servers.py prepares the
-servers, targets.py and at.py have the fixed addresses, and hints.py explains failures that Trivet may have caused.
+servers, targets.py and at.py have the fixed addresses, lint.py watches them, and hints.py explains failures that
+Trivet may have caused.
 
 pytest loads this module in every project that has Trivet installed. So the servers are imported when a test needs them.
 And the module uses only what pytest 6.2 has, the first version for Python 3.11.
@@ -52,6 +53,11 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     )
     group.addoption("--trivet-at", action="append", metavar="ADDRESS", help=text)
     parser.addini("trivet_at", text, type="args")
+    text = "list what a cluster would refuse at the addresses of --trivet-at, and fail if there is something"
+    group.addoption("--trivet-lint", action="store_true", help=text)
+    text = "accept these findings of --trivet-lint, as `trivet lint --ignore` does. It can be repeated"
+    group.addoption("--trivet-lint-ignore", action="append", metavar="RULE[:WHAT]", help=text)
+    parser.addini("trivet_lint_ignore", text, type="linelist")
     text = "let embedded servers use the real clock, also under freezegun, time-machine and mocks"
     group.addoption("--trivet-real-clock", action="store_true", help=text)
     parser.addini("trivet_real_clock", text, type="bool")

@@ -26,6 +26,7 @@ import pytest
 
 if TYPE_CHECKING:
     from trivet_deploy.pytest_plugin.at import FixedAddresses
+    from trivet_deploy.pytest_plugin.lint import Lint
     from trivet_deploy.pytest_plugin.seeds import Seeds
     from trivet_deploy.testing.breakable import BreakableGroup
 
@@ -65,6 +66,7 @@ class Servers:
         self._is_observed = False
         self._seeds: Seeds | None = None
         self.fixed: FixedAddresses | None = None
+        self._lint: Lint | None = None
         # The ports of fixed addresses at which embedded single nodes really listen.
         self._ports: dict[str, int] = {}
         # The first free ports behind each fixed address. valkey-glide reconnects to them, so new servers take them.
@@ -101,6 +103,17 @@ class Servers:
                 self._start_between_tests(name)
         except (importlib.import_module("trivet_deploy").LocalServerError, pytest.fail.Exception) as error:
             raise pytest.UsageError(f"--trivet-at cannot start its servers: {error}") from error
+        self._begin_lint()
+
+    def _begin_lint(self) -> None:
+        if self._lint is None and self._option("trivet_lint"):
+            names = [name for name in self._names if self._is_fixed(name) and _fixture(name) != "trivet_cluster"]
+            ignored = [*self.config.getini("trivet_lint_ignore"), *(self._option("trivet_lint_ignore") or ())]
+            self._lint = importlib.import_module(f"{__package__}.lint").Lint(names, self._running, ignored)
+            self.config.pluginmanager.register(self._lint, "trivet-lint")
+
+    def _unwatched(self) -> contextlib.AbstractContextManager[None]:
+        return contextlib.nullcontext() if self._lint is None else self._lint.paused()
 
     def _option(self, name: str) -> Any:
         """Return an option of the command line, also before pytest has loaded the first conftest.py."""
@@ -148,6 +161,7 @@ class Servers:
     def pytest_configure(self, config: pytest.Config) -> None:
         """If a conftest.py has loaded the plugin, this is the first chance."""
         self.begin_session(config)
+        self._begin_lint()
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Any:
@@ -258,21 +272,23 @@ class Servers:
         assert self.fixed is not None
         running, is_seed = self._running.get(name), seed_count(test) is not None
         borrows = is_seed or _fixture(name) in fixtures_of(test)
-        if running is not None and name not in self._borrowed:
-            if not borrows and name not in self.used and self._wanted(name) == self._arguments[name]:
-                self.new_logs(name)
-                return
-            self.fixed.keep(name, running)
-        # The fixtures that _end() tears down may change the copy.
-        self._borrowed.add(name)
-        if self.server_of(test, name) == SIMULATED:
-            self._end(name)
-        if not borrows:
-            self._borrowed.discard(name)
-        self.prepare(name)
-        # After a failover, the address of the primary belongs to another node.
-        self._lead_to(name, self._running[name])
-        self.fixed.hand_over(name, self._running[name], is_seed=is_seed)
+        is_shared = running is not None and name not in self._borrowed
+        if is_shared and not borrows and name not in self.used and self._wanted(name) == self._arguments[name]:
+            self.new_logs(name)
+            return
+        with self._unwatched():
+            if running is not None and is_shared:
+                self.fixed.keep(name, running)
+            # The fixtures that _end() tears down may change the copy.
+            self._borrowed.add(name)
+            if self.server_of(test, name) == SIMULATED:
+                self._end(name)
+            if not borrows:
+                self._borrowed.discard(name)
+            self.prepare(name)
+            # After a failover, the address of the primary belongs to another node.
+            self._lead_to(name, self._running[name])
+            self.fixed.hand_over(name, self._running[name], is_seed=is_seed)
 
     def _outlives_test(self, fixturedef: Any) -> bool:
         """Return whether a fixture has a wider scope than a test, and does not end with simulated servers."""
@@ -285,12 +301,14 @@ class Servers:
         """What a fixture that outlives the test has written to borrowed servers must not be undone with the test."""
         for name in self._borrowed & self._running.keys():
             assert self.fixed is not None
-            self.fixed.keep(name, self._running[name])
+            with self._unwatched():
+                self.fixed.keep(name, self._running[name])
 
     def _undo_writes(self) -> None:
         for name in self._borrowed & self._running.keys():
             assert self.fixed is not None
-            self.fixed.return_to_kept(name, self._running[name])
+            with self._unwatched():
+                self.fixed.return_to_kept(name, self._running[name])
 
     def prepare(self, name: str) -> None:
         """Start the servers of a fixture for a test, or clean them. If the test wants other ones, replace them.

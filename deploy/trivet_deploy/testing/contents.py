@@ -32,7 +32,7 @@ class Contents:
 def contents_of(group: BreakableGroup) -> Contents:
     """From now on, clean() leaves the scripts and these users. Raises LocalServerError, ErrorReply or OSError."""
     keys, functions, changes, baselines = [], b"", Changes(), _baselines(group)
-    for server in _primaries(group):
+    for server in primaries_of(group):
         if server.address.port in baselines:
             changes |= baselines[server.address.port].changes()
         databases, libraries = server.call_all(("INFO", "keyspace"), ("FUNCTION", "LIST"))
@@ -51,7 +51,7 @@ def contents_of(group: BreakableGroup) -> Contents:
 def _indexes_of(group: BreakableGroup) -> Sequence[Sequence[bytes]]:
     """All shards have the same. Only Trivet can tell them."""
     with contextlib.suppress(ErrorReply):
-        return [request for server in _primaries(group)[:1] for request in server.call("FT._DUMP")]
+        return [request for server in primaries_of(group)[:1] for request in server.call("FT._DUMP")]
     return ()
 
 
@@ -73,7 +73,7 @@ def fill(group: BreakableGroup, contents: Contents) -> None:
     if contents.keys or contents.functions:
         _restore_data(group, contents)
     if contents.indexes:
-        _primaries(group)[0].call_all(("SELECT", 0), *contents.indexes, timeout_s=_TIMEOUT_S)
+        primaries_of(group)[0].call_all(("SELECT", 0), *contents.indexes, timeout_s=_TIMEOUT_S)
     for server in _nodes(group):
         cached = group.environment.scripts(server.folder)
         if (cached or frozenset()) != contents.scripts:
@@ -84,7 +84,7 @@ def fill(group: BreakableGroup, contents: Contents) -> None:
 
 
 def _restore_data(group: BreakableGroup, contents: Contents) -> None:
-    primaries = {server.address.port: server for server in _primaries(group)}
+    primaries = {server.address.port: server for server in primaries_of(group)}
     loading = [("FUNCTION", "RESTORE", contents.functions)] if contents.functions else []
     requests: dict[int, list[Sequence[Argument]]] = {port: [*loading] for port in primaries}
     for number, name, left_ms, dump in contents.keys:
@@ -103,6 +103,6 @@ def _baselines(group: BreakableGroup) -> dict[int, Baseline]:
     return {port: baseline for port, baseline in group._baselines.items() if port in ports}
 
 
-def _primaries(group: BreakableGroup) -> list[Server]:
+def primaries_of(group: BreakableGroup) -> list[Server]:
     ports = {node.port for node in group.nodes if node.role == "primary"}
     return [server for server in group.servers if server.address.port in ports]
