@@ -6,12 +6,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from importlib.metadata import version
 from typing import Final
 
-from trivet_proxy.config.settings import Config, load
+from trivet_proxy.config.settings import Config, ConfigError, load
 from trivet_proxy.machine.notifications import CHECK_MS
 from trivet_proxy.machine.primary import PrimaryChoice
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.shell.reactor import Reactor
 from trivet_proxy.shell.sentinels import SentinelWatcher
+from trivet_wire.failures import unwrap_group
 from trivet_wire.host.host import Host
 from trivet_wire.host.tasks import CancelScope, Nursery
 from trivet_wire.host.tls import LinkContext
@@ -40,7 +41,8 @@ async def run_proxy(
     driver = ProxyDriver(host, config)
     if on_start is not None:
         on_start(driver)
-    await driver.run(sockets)
+    with unwrap_group(ConfigError):
+        await driver.run(sockets)
 
 
 class ProxyDriver:

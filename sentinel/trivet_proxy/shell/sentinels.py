@@ -1,10 +1,11 @@
 """Asks each sentinel for the primary: regularly, and at once when the sentinel announces a promotion."""
 
+import re
 import ssl
 from collections.abc import Callable
 from typing import Final
 
-from trivet_proxy.config.settings import Config
+from trivet_proxy.config.settings import Config, ConfigError
 from trivet_proxy.machine.primary import OK, PrimaryChoice
 from trivet_wire.addresses import Address
 from trivet_wire.config_text import to_bytes, to_text
@@ -14,7 +15,7 @@ from trivet_wire.host.host import Host
 from trivet_wire.host.streams import Stream
 from trivet_wire.host.tasks import TooSlowError
 from trivet_wire.host.tls import HandshakeError, LinkContext
-from trivet_wire.reply_parsing import as_dict
+from trivet_wire.reply_parsing import as_dict, info_fields
 from trivet_wire.reply_reader import ErrorReply, checked
 
 _POLL_S: Final = 0.5
@@ -31,6 +32,8 @@ _REFUSALS: Final = {
     "NOPERM": "no_permission",
     "ERR No such master": "unknown_name",
 }
+# Sentinels name a shard after its cluster, and its ID or its first slot.
+_SHARD_NAME: Final = re.compile(r"(.+)-(?:[0-9a-f]{8}|\d+)")
 
 
 class SentinelWatcher:
@@ -80,6 +83,8 @@ class SentinelWatcher:
     async def _watch(self) -> None:
         async with await self._connect() as asking, await self._connect() as listening:
             questions, events = await self._log_in(asking), await self._log_in(listening)
+            if self._choice.address is None:
+                await self._refuse_cluster(questions)
             async with self._host.open_nursery() as nursery:
                 nursery.start_soon(self._listen, events)
                 while True:
@@ -102,6 +107,24 @@ class SentinelWatcher:
             with self._host.fail_after(_TIMEOUT_S):
                 checked(await connection.call("AUTH", *words))
         return connection
+
+    async def _refuse_cluster(self, connection: Connection) -> None:
+        """Raise ConfigError if `primary-name` is that of a cluster or of a shard, which has only some of the keys."""
+        name = self._config.primary_name
+        shard = _SHARD_NAME.fullmatch(name)
+        # The user may lack the right to INFO, so a name that gives no cause for doubt is not checked.
+        if not shard and self._status != "unknown_name":
+            return
+        with self._host.fail_after(_TIMEOUT_S):
+            info = await connection.call("INFO", "sentinel")
+        clusters = info_fields(info).get("sentinel_clusters", "").split(",") if isinstance(info, bytes) else []
+        for cluster in filter(None, clusters):
+            if cluster == name or (shard and cluster == shard[1]):
+                raise ConfigError(
+                    f"primary-name {name} belongs to the cluster {cluster}, but the proxy serves only a single "
+                    "primary. Connect to the cluster with a cluster client, such as trivet_client.ClusterClient. For "
+                    "Celery or rq, start servers without a cluster: trivet up --no-cluster --proxy --sync"
+                )
 
     async def _listen(self, connection: Connection) -> None:
         """An event has no epoch, so it only causes a question. If SUBSCRIBE is refused, polling remains."""

@@ -10,6 +10,7 @@ from trivet_proxy.config.settings import Config, ConfigError, defaults, load
 from trivet_proxy.shell.driver import VERSION, ProxyDriver
 from trivet_wire import fallbacks
 from trivet_wire.build import build_text
+from trivet_wire.failures import unwrap_group
 from trivet_wire.host.sockets import ListenError
 from trivet_wire.host.tls import TlsError, plain_port
 from trivet_wire.host.tls_sessions import resuming_context
@@ -73,8 +74,12 @@ def _run_process(config: Config) -> int:
     log.log("notice", f"Running mode=proxy, port={config.port or config.tls_port}, pid={host.pid}.")
     # The modules stay for ever, so the garbage collector need not visit them.
     gc.freeze()
-    with pid_file(config.pidfile):
-        trio.run(serve_until_signal, host, driver, sockets, tls, supervisor)
+    try:
+        with pid_file(config.pidfile), unwrap_group(ConfigError):
+            trio.run(serve_until_signal, host, driver, sockets, tls, supervisor)
+    except ConfigError as error:
+        log.log("warning", f"The proxy ends: {error}")
+        return 1
     return 0
 
 

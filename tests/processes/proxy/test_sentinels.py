@@ -1,6 +1,8 @@
 """What a proxy says about sentinels that it cannot ask, and whom it follows if only one answers."""
 
 import contextlib
+import subprocess
+import sys
 
 import pytest
 
@@ -71,3 +73,23 @@ def test_a_lone_sentinel_that_has_missed_a_failover_is_not_followed(tmp_path, st
 
 def test_a_proxy_of_0_5_has_lost_no_sentinel():
     assert lost_sentinels({"proxy_version": "0.5.0", "primary_address": f"{HOST}:1", "held_clients": "0"}) == ""
+
+
+def test_a_cluster_and_its_shards_are_refused(tmp_path, stack):
+    node = stack.enter_context(start_trivet_node(tmp_path, "--cluster-enabled", "yes"))
+    node.call("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
+    single = stack.enter_context(start_trivet_node(tmp_path))
+    lines = f"sentinel monitor-cluster shop {HOST} {node.port} 1", f"sentinel monitor jobs-1 {HOST} {single.port} 1"
+    sentinel = stack.enter_context(start_sentinel(tmp_path, *lines))
+    wait_until(lambda: len(sentinel.call("SENTINEL", "MASTERS")) == 2, PATIENCE_S, "the sentinel knows the shard")
+    (shard,) = {fields[1].decode() for fields in sentinel.call("SENTINEL", "MASTERS")} - {"jobs-1"}
+    for name in (shard, "shop"):
+        options = "--port", str(free_port()), "--sentinels", f"{HOST}:{sentinel.port}", "--primary-name", name
+        command = [sys.executable, "-m", "trivet_proxy", *options]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+        assert done.returncode == 1
+        assert "Traceback" not in done.stderr
+        assert "the cluster shop" in done.stdout
+        assert "trivet up --no-cluster --proxy" in done.stdout
+    proxy = stack.enter_context(start_proxy(tmp_path, [sentinel.port], "--primary-name", "jobs-1"))
+    assert proxy.call("PING", timeout_s=PATIENCE_S) == b"PONG"
