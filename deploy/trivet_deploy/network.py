@@ -1,7 +1,10 @@
 """Finds and reserves free ports."""
 
+import errno
+import os
 import random
 import socket
+import sys
 from collections.abc import Iterable
 from itertools import islice, takewhile
 
@@ -9,6 +12,7 @@ from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.process.portable import IS_WINDOWS
 
 LOOPBACK = "127.0.0.1"
+_IS_LINUX = sys.platform == "linux" and os.environ.get("TRIVET_PORTABLE") != "1"
 # Systems use ports from 32768 (Linux) or 49152 for outgoing connections. free_ports() searches below, also for the bus
 # ports, so that no outgoing connection takes a port before a server listens on it.
 _FIRST_CANDIDATE = 14000
@@ -18,15 +22,17 @@ _reservations: dict[int, socket.socket] = {}
 
 
 def can_listen(port: int, host: str = LOOPBACK) -> bool:
-    """Return whether a server could listen on `port` now."""
-    # On Windows, SO_REUSEADDR can take a port that is in use. Even without it, a socket for one address takes the
-    # connections of a server that listens on all addresses.
-    for address in (host, "") if IS_WINDOWS else (host,):
-        with socket.socket() as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not IS_WINDOWS)
-            try:
+    """Return whether a server could listen on `port` now, without taking the connections of another one."""
+    # Only Linux refuses one address while a server listens on all addresses. macOS and Windows refuse just the same
+    # address again. On Windows, SO_REUSEADDR would allow even that.
+    for address in (host,) if _IS_LINUX else (host, "", "::"):
+        try:
+            with socket.socket(socket.AF_INET6 if address == "::" else socket.AF_INET) as probe:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not IS_WINDOWS)
                 probe.bind((address, port))
-            except OSError:
+        except OSError as error:
+            # The system may have no IPv6.
+            if address != "::" or error.errno == errno.EADDRINUSE:
                 return False
     return True
 

@@ -24,6 +24,7 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 _IS_WINDOWS = sys.platform == "win32"
+_IS_LINUX = sys.platform == "linux" and os.environ.get("TRIVET_PORTABLE") != "1"
 _LOOPBACK = "127.0.0.1"
 _OWN_NAMES = ("localhost", "localhost.", _LOOPBACK, "::1", "::ffff:127.0.0.1", "0.0.0.0", "::", "ip6-localhost", "")
 _VARIABLE = "TRIVET_REDIRECTIONS"
@@ -236,12 +237,13 @@ def _may_listen(host: str, port: int) -> bool:
     """Find out without a connection."""
     if host != "localhost":
         return True
-    # can_listen() of network.py explains what differs on Windows.
-    for address in (_LOOPBACK, "") if _IS_WINDOWS else (_LOOPBACK,):
-        with contextlib.closing(_socket.socket()) as probe:
-            try:
+    # can_listen() of network.py explains what differs between the systems.
+    for address in (_LOOPBACK,) if _IS_LINUX else (_LOOPBACK, "", "::"):
+        try:
+            with contextlib.closing(_socket.socket(socket.AF_INET6 if address == "::" else socket.AF_INET)) as probe:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not _IS_WINDOWS)
                 probe.bind((address, port))
-            except OSError:
+        except OSError as error:
+            if address != "::" or error.errno == errno.EADDRINUSE:
                 return True
     return False
