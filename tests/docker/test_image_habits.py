@@ -58,6 +58,8 @@ def test_a_single_server_serves_other_machines_and_saves(tmp_path, flags, comman
         assert [call(port, "SET", "key", "1"), call(port, "SAVE")] == [b"OK", b"OK"]
         assert docker("exec", name, "valkey-cli", "get", "key") == "1"
         assert docker("exec", name, "stat", "--format=%u", "/data/dump.rdb") != "0"
+        assert docker("exec", name, "stat", "--format=%a", "/data/dump.rdb") == "600"
+        assert docker("exec", name, "find", "/data", "-path", "/data/appendonlydir*", "-perm", "/077") == ""
 
 
 @pytest.mark.release

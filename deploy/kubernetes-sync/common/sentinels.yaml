@@ -83,6 +83,7 @@ spec:
             - sh
             - -ec
             - |
+              umask 077
               [ -s /data/sentinel.conf ] ||
                   echo "sentinel $MONITOR trivet trivet-0.trivet-nodes.$NAMESPACE.svc 6379 2" >/data/sentinel.conf
               exec trivet-entrypoint "$@"

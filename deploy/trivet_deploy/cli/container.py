@@ -37,6 +37,7 @@ _OFFICIAL_SERVERS: Final = ("redis-server", "redis-sentinel", "valkey-server", "
 # The servers of `faults` last as long as this script. Tools wait for its line, which is that of Redis.
 _IDLE: Final = 'trap "exit 0" TERM INT; echo "Ready to accept connections"; sleep infinity & wait'
 _INCLUDES_MAX: Final = 16
+_USUAL_UMASK: Final = 0o022
 
 
 def main(argv: Sequence[str]) -> int:
@@ -70,6 +71,8 @@ def _run(command: str, *arguments: str) -> int:
         if not _is_sentinel(name, arguments):
             _leave_root()
         return _run_official(name, list(arguments))
+    if command in (*_SERVERS, "up", "faults"):
+        _keep_files_private()
     if command in ("node", "sentinel", "up"):
         _own_data()
     if command in _SERVERS:
@@ -87,6 +90,9 @@ def _run(command: str, *arguments: str) -> int:
     from trivet_deploy.cli.group import is_command  # noqa: PLC0415 (servers do without click)
 
     is_program = not is_command(command) and shutil.which(command)
+    if is_program:
+        # A script can start a server.
+        _keep_files_private()
     return _execute(*([] if is_program else ["trivet"]), command, *arguments)
 
 
@@ -194,6 +200,7 @@ def official_arguments(name: str, arguments: list[str]) -> list[str]:
 def _run_official(name: str, arguments: list[str]) -> int:
     # By this name the health check, and users' own checks with pidof, recognize the server.
     setthreadtitle(name)
+    _keep_files_private()
     if not _only_informs(arguments):
         _own_data()
     return cli.main(official_arguments(name, arguments))
@@ -255,6 +262,12 @@ def _check_further_options() -> None:
             # Other errors can come from settings that only the nodes have.
             if error.source:
                 raise SettingsError(f"the nodes refuse TRIVET_SETTINGS:{error}") from error
+
+
+def _keep_files_private() -> None:
+    """Let only the owner read new files, unless the user has chosen another mask than the usual one."""
+    if (given := os.umask(0o077)) != _USUAL_UMASK:
+        os.umask(given)
 
 
 def _own_data() -> None:

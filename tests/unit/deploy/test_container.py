@@ -2,6 +2,7 @@
 
 import os
 import random
+import sys
 from pathlib import Path
 
 import pytest
@@ -339,3 +340,27 @@ def test_a_configuration_in_a_pipe_is_left_for_the_server(tmp_path):
 def test_a_sentinel_without_arguments_is_left_to_explain_its_usage(tmp_path):
     with Volume(tmp_path).mounted():
         assert entry_point.official_arguments("redis-sentinel", []) == ["sentinel"]
+
+
+@pytest.mark.parametrize(
+    ("argv", "given", "expected"),
+    [
+        *((f"trivet-entrypoint {each}", 0o022, 0o077) for each in ("node", "proxy", "up", "--save 1", "sh -c true")),
+        ("valkey-server", 0o022, 0o077),
+        ("valkey-server", 0o007, 0o007),
+        ("trivet-entrypoint configure", 0o022, 0o022),
+    ],
+)
+def test_only_the_owner_reads_the_files_of_a_server(tmp_path, monkeypatch, argv, given, expected):
+    for name in ("_own_data", "_leave_root", "setthreadtitle"):
+        monkeypatch.setattr(entry_point, name, lambda *_: None)
+    # The status is the mask with which the program would begin.
+    monkeypatch.setattr(entry_point.cli, "main", lambda _: os.umask(given))
+    monkeypatch.setattr(entry_point, "_execute", lambda *_: sys.exit(os.umask(given)))
+    before = os.umask(given)
+    try:
+        with Volume(tmp_path).mounted(PATH=os.defpath), pytest.raises(SystemExit) as ending:
+            sys.exit(entry_point.main(argv.split()))
+    finally:
+        os.umask(before)
+    assert ending.value.code == expected
