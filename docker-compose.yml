@@ -184,7 +184,7 @@ services:
   # Has no container. Compose 2 would otherwise leave these volumes out of `down --volumes` without the profile `more`.
   more-volumes:
     <<: *tool
-    deploy: {replicas: 0}
+    deploy: {mode: replicated, replicas: 0}
     volumes: ["node-7:/nodes/node-7", "node-8:/nodes/node-8"]
 
   # Runs any command of `trivet` with the files of all nodes, for docs/backup.md. `up` does not start it.

@@ -50,7 +50,7 @@ is_healthy() {
     fi
     main=1
     # With `--init`, the container's command is the first child.
-    ! grep -qx docker-init /proc/1/comm || main=$(cut -d ' ' -f 1 /proc/1/task/1/children 2>/dev/null) || main=1
+    ! grep -Eqx '(docker|podman)-init|catatonit|tini' /proc/1/comm || main=$(cut -d ' ' -f 1 /proc/1/task/1/children 2>/dev/null) || main=1
     case " $(tr '\0' ' ' <"/proc/$main/cmdline")" in
     # The service `ready` behind a proxy watches once it has found the servers ready.
     *"/trivet form --watch "*) ;;

@@ -64,7 +64,7 @@ services:
         BASE: ${TRIVET_BASE:-python:3.11-slim-bookworm}
         TRIVET_IMAGE: ${TRIVET_IMAGE:-trivet:latest}
     command: node /data/node.conf --shutdown-on-sigterm failover --replica-announce-ip node-1
-    volumes: ["node-1:/data", "./node.conf:/etc/trivet/node.conf:ro"]
+    volumes: ["node-1:/data", "./node.conf:/etc/trivet/node.conf:ro,z"]
 
   node-2:
     <<: *server
@@ -73,25 +73,25 @@ services:
       <<: *environment
       # Only for its first start. Afterwards the sentinels decide.
       TRIVET_REPLICA_OF: node-1 6379
-    volumes: ["node-2:/data", "./node.conf:/etc/trivet/node.conf:ro"]
+    volumes: ["node-2:/data", "./node.conf:/etc/trivet/node.conf:ro,z"]
     depends_on: [node-1]
 
   sentinel-1:
     <<: *server
     command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-1 --sentinel replace-lost-voters trivet yes
-    volumes: ["sentinel-1:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro"]
+    volumes: ["sentinel-1:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro,z"]
     depends_on: [node-2]
 
   sentinel-2:
     <<: *server
     command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-2 --sentinel replace-lost-voters trivet yes
-    volumes: ["sentinel-2:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro"]
+    volumes: ["sentinel-2:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro,z"]
     depends_on: [node-2]
 
   sentinel-3:
     <<: *server
     command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-3 --sentinel replace-lost-voters trivet yes
-    volumes: ["sentinel-3:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro"]
+    volumes: ["sentinel-3:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro,z"]
     depends_on: [node-2]
 
   # Runs any command of `trivet` with the files of both nodes, for docs/backup.md. `up` does not start it.
