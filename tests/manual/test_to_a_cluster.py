@@ -100,9 +100,9 @@ def test_django_redis_ignores_a_shard_that_stays_down(tmp_path):
         shell = Shell(tmp_path, **environment_of_libraries(tmp_path, cluster))
         use = "python -c 'from django.core.cache import cache; cache.add(1, 2); print(cache.get(1, \"miss\"))'"
         settings = tmp_path / "settings.py"
-        assert shell.run(use).splitlines()[-1] == "2"
+        assert shell.run(use) == "2\n"
         cluster.kill(cluster.primary_of(":1:1"))
         settings.write_text(settings.read_text().replace("retry_timeout_s=30", "retry_timeout_s=1"))
-        assert shell.run(use).splitlines()[-1] == "miss"
+        assert shell.run(use) == "miss\n"
         settings.write_text(settings.read_text().replace('"IGNORE_EXCEPTIONS": True', '"IGNORE_EXCEPTIONS": False'))
         assert "ClusterUnavailable" in shell.run(use, check=False)

@@ -7,7 +7,7 @@ from itertools import chain
 from typing import Any, Final, NamedTuple
 
 import redis
-from redis.connection import BaseParser, Encoder  # type: ignore[attr-defined]
+from redis.connection import DefaultParser, Encoder  # type: ignore[attr-defined]
 
 from trivet_client import errors
 from trivet_client.core.calls import Call, CallMaker, TransactionCall, WaitCall, full_name
@@ -196,7 +196,7 @@ def check_outcomes(calls: Sequence[Call]) -> None:
 
 def for_redis_py(error: ClientError | ErrorReply) -> Exception:
     if isinstance(error, ServerError | ErrorReply):
-        parse: Callable[[str], Exception] = BaseParser.parse_error
+        parse: Callable[[str], Exception] = DefaultParser.parse_error
         return parse(str(error))
     return (ConnectionLost if isinstance(error, errors.ConnectionLost) else ClusterUnavailable)(str(error))
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 from urllib.parse import quote, unquote, urlencode
 
 from attrs import fields_dict
+from redis.connection import DefaultParser
 from redis.connection import parse_url as parse_url_of_redis_py
 
 from trivet_client import urls
@@ -61,7 +62,8 @@ def divide(arguments: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]
     ours, theirs = {}, {}
     for name, value in arguments.items():
         if name in _IGNORED:
-            if value:
+            # django-redis always passes the default parser.
+            if value and value is not DefaultParser:
                 warn_of(name)
         elif name in ("redis_connect_func", "command_packer") or (name[:4] == "ssl_" and name not in urls.PARAMETERS):
             if value:
