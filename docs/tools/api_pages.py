@@ -31,6 +31,10 @@ itself, and a pipeline a [Promise](client.md#promise). `V` is `bytes`, or `str` 
 _SEARCH: Final = f"""# Search API
 
 These are the names in `trivet_client.search`, for the client's [methods of search](commands.md#search). {_GENERATED}"""
+_REDIS_PY: Final = f"""# API of the classes for redis-py
+
+These classes also have all methods of their bases in redis-py, with a few
+[differences](../specification/client.md#the-classes-for-redis-py). {_GENERATED}"""
 _RECIPES: Final = f"""# Recipes API
 
 These are the names in `trivet_client.recipes`. The guide to the [recipes](../recipes.md) has examples, and says what
@@ -67,6 +71,10 @@ _FOR_TRIVET: Final = {
     *("Promise.set_outcome", "Promise.settle", "Options.remap", "Spans.__call__", "Script.make_call"),
     *("Topology.moved", "Topology.with_moves", "Topology.remapped"),
     *("SlotMove.begin", "SlotMove.finish", "SlotMove.move", "SlotMove.wait_for_agreement"),
+    *("Redis.register_script", "ConnectionPool.set_retry", "Connection.retry", "Connection.is_connected"),
+    *("Connection.connect", "Connection.disconnect", "Connection.send_packed_command", "Connection.read_response"),
+    *("Connection.can_read", "Connection.can_read_destructive", "Redis.auto_close_connection_pool"),
+    *("Redis.execute_command", "ConnectionPool.SENSITIVE_REPR_KEYS"),
     *("Worker.raise_unseen_error", "Metrics.__call__", "Health.__bool__"),
     *("ServerGroup.replace_by", "ServerGroup.new_logs", "ServerGroup.set_delays", "ServerGroup.servers"),
 }
@@ -107,7 +115,7 @@ def api_pages() -> dict[Path, str]:
     loader = griffe.GriffeLoader(search_paths=[ROOT / name for name in ("cluster_client", "deploy", "wire")])
     client, kit, _ = (loader.load(name) for name in ("trivet_client", "trivet_deploy", "trivet_wire"))
     commands = [*client["commands.Commands"].mro(), *(client[name] for name in _ONLY_IN_CLIENTS)]
-    recipes, search = client["recipes"], client["search"]
+    recipes, search, classes = client["recipes"], client["search"], client["redis_py"]
     of_client = _reference([*_exported(client), client["telemetry.Spans"], client["telemetry.Metrics"]], commands)
     pages = {
         "client": [_CLIENT, _contents(client), *of_client, *_types(client, _ALIASES)],
@@ -118,6 +126,7 @@ def api_pages() -> dict[Path, str]:
             _contents(search),
             *_reference([*_exported(search), client["commands.indexes.QueryOptions"]], []),
         ],
+        "redis-py": [_REDIS_PY, docstring(classes).partition("\n\n")[2], *_reference(_exported(classes), [])],
         "recipes": [
             _RECIPES,
             docstring(recipes).partition("\n\n")[2],

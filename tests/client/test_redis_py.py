@@ -125,6 +125,14 @@ def test_commands_cover_all_slots_and_shards(connect, url):
     assert pipe.execute() == [2, 2, [None, b"5"], 36, True, 0]
 
 
+def test_a_registered_script_survives_a_node_that_lacks_it(connect, trivet_cluster):
+    r = connect(trivet_cluster.url)
+    script = r.register_script("return redis.call('INCR', KEYS[1])")
+    sha = getattr(script, "target", script).sha
+    assert r.pipeline().incr("a").evalsha(sha, 1, "a").execute() == [1, 2]
+    assert r.pipeline(transaction=False).evalsha(sha, 1, "b").execute() == [1]
+
+
 def test_a_transaction_across_slots_needs_the_option(connect, trivet_cluster):
     r = connect(one_node(trivet_cluster))
     for pipe in (r.pipeline().incr("a").incr("b"), r.pipeline().mset({"a": 1, "b": 1}), r.pipeline().flushdb()):
@@ -138,7 +146,7 @@ def test_a_transaction_across_slots_needs_the_option(connect, trivet_cluster):
     # A refused command discards only the transaction of its slot.
     first, second = r.pipeline().incr("a").execute_command("SET", "b").execute(raise_on_error=False)
     assert (first, isinstance(second, redis.ResponseError)) == (3, True)
-    with pytest.raises(redis.ResponseError, match="slot"):
+    with pytest.raises(redis.ResponseError, match="RENAME"):
         r.pipeline().incr("a").rename("a", "b").execute()
     assert r.get("a") == b"3"
 
@@ -183,9 +191,11 @@ def test_a_second_watch_hides_no_change_from_a_new_connection(connect, trivet_se
 def test_a_lost_reply_doubles_no_write(connect, trivet_cluster):
     with pytest.warns(UserWarning, match="ignores the option retry"):
         r = connect(trivet_cluster.url, retry=Retry(NoBackoff(), 5))
-    with trivet_cluster.reply_lost("INCRBY"), pytest.raises(redis.ConnectionError) as caught:
-        r.incrby("a", 1)
-    assert isinstance(caught.value, ConnectionLost)
+    # The blocking class takes a shortcut from the second time on.
+    for _ in range(2):
+        with trivet_cluster.reply_lost("INCRBY"), pytest.raises(redis.ConnectionError) as caught:
+            r.incrby("a", 1)
+        assert isinstance(caught.value, ConnectionLost)
     # redis-py would raise a WatchError, after which callers try again.
     pipe = r.pipeline()
     pipe.watch("a")
@@ -193,7 +203,7 @@ def test_a_lost_reply_doubles_no_write(connect, trivet_cluster):
     with trivet_cluster.reply_lost("EXEC"), pytest.raises(ConnectionLost):
         pipe.incr("a").execute()
     with trivet_cluster.reply_lost("GET"):
-        assert r.get("a") == b"2"
+        assert r.get("a") == b"3"
 
 
 @pytest.mark.trivet_sentinels(sync=True)
@@ -218,10 +228,11 @@ def test_an_error_tells_whether_a_part_has_run(connect, trivet_cluster):
     assert r.get("b") == b"1"
 
 
+@pytest.mark.trivet_cluster(sync=True)
 def test_a_kill_of_the_node_in_the_url(connect, trivet_cluster):
     address = one_node(trivet_cluster)
     r = connect(address)
-    assert r.pipeline(transaction=False).set("a", 1).wait(1, 20_000).execute() == [True, 1]
+    assert r.set("a", 1)
     pubsub = r.pubsub()
     pubsub.subscribe("a")
     assert next_message(pubsub) == ("subscribe", b"a", 1)
@@ -254,6 +265,17 @@ def test_confirmations_and_messages_keep_their_order(connect, url):
         assert waiting.result() == ("unsubscribe", b"a", 1)
 
 
+def test_a_tracer_sees_each_command(connect, trivet_server, monkeypatch):
+    r, seen = connect(trivet_server.url), []
+    assert r.incr("a") == 1
+    base = type(getattr(r, "target", r)).__base__
+    original = base.execute_command
+    monkeypatch.setattr(
+        base, "execute_command", lambda *words, **more: seen.append(words[1:]) or original(*words, **more)
+    )
+    assert (r.incr("a"), seen) == (2, [("INCRBY", "a", 1)])
+
+
 def test_commands_that_change_the_connection(connect, trivet_server):
     r = connect(trivet_server.url)
     assert (r.set("a", 1), r.client_setname("worker"), r.client_getname()) in [
@@ -279,6 +301,7 @@ def test_no_argument_is_ignored_in_silence(module):
     for address in ("redis://one/?split_transactions=maybe", "redis+sentinel://one", "redis://one/x", "one:1"):
         with pytest.raises(ValueError, match=r"URL|split_transactions"):
             module.Redis.from_url(address)
+    assert "secret" not in repr(module.Redis.from_url("redis+sentinel://:secret@one/group?sentinel_password=secret"))
     with pytest.warns(UserWarning, match="socket_read_size"):
         module.Redis(socket_read_size=1)
     with pytest.warns(UserWarning, match="retry"):

@@ -8,7 +8,7 @@ if nothing has been written, or a `ConnectionLost` if the command, or a part of 
 import inspect
 import sys
 from collections.abc import AsyncIterator
-from typing import Any, Self, TypeVar, cast
+from typing import Any, Self
 
 import redis.asyncio
 
@@ -16,11 +16,9 @@ from trivet_client.client import BaseClient
 from trivet_client.errors import ClientError
 from trivet_client.redis_py import plans
 from trivet_client.redis_py.conversation import Conversation, Steps
-from trivet_client.redis_py.settings import arguments_of_url, divide, settings_of, warn_of
+from trivet_client.redis_py.settings import arguments_of_url, check_class, divide, settings_of, with_pool
 
 __all__ = ["Redis", "ConnectionPool", "Connection"]
-
-T = TypeVar("T")
 
 
 class Connection(redis.asyncio.Connection):
@@ -58,21 +56,15 @@ class Connection(redis.asyncio.Connection):
 
     async def can_read(self, timeout: float | None = 0) -> bool:  # noqa: ASYNC109, RUF100
         await self.connect()
-        return await _run(self._conversation.wait(timeout))
+        return bool(await _run(self._conversation.wait(timeout)))
 
-    # Its name in older versions of redis-py.
-    can_read_destructive = can_read
+    can_read_destructive = can_read  # its name in older versions of redis-py
 
     async def read_response(self, disable_decoding: bool = False, timeout: Any = None, **options: Any) -> Any:  # noqa: ASYNC109, RUF100
         if not self._conversation.replies and not await self.can_read(timeout):
             return None
-        encoder = self.encoder if self.encoder.decode_responses and not disable_decoding else None
-        reply = plans.converted(self._conversation.replies.popleft(), encoder)
-        if isinstance(reply, Exception):
-            if not isinstance(reply, redis.ResponseError):
-                # After such an error, redis-py reads no further reply of a pipeline.
-                self._conversation.replies.clear()
-            raise reply
+        if type(reply := self._conversation.replies.popleft()) is not bytes or self.encoder.decode_responses:
+            reply = plans.Answer(reply, self.encoder).value(disable_decoding)
         handler = options.get("push_request") and getattr(self._parser, "pubsub_push_handler_func", None)
         return await handler(reply) if handler else reply
 
@@ -80,15 +72,16 @@ class Connection(redis.asyncio.Connection):
 class ConnectionPool(redis.asyncio.ConnectionPool):
     """A pool of `Connection`, for libraries that take a pool or its class. It takes the arguments of `Redis`."""
 
+    SENSITIVE_REPR_KEYS = frozenset({"credential_provider", "password", "ssl_password", "sentinel_password"})
+
     def __init__(
         self, connection_class: Any = Connection, max_connections: int | None = None, **arguments: Any
     ) -> None:
         if connection_class is redis.asyncio.SSLConnection:
             connection_class, arguments["ssl"] = Connection, True
-        _check_class(connection_class)
+        check_class(connection_class, Connection)
         # A wrong argument raises its error now, and not at the first command.
         self._sample = connection_class(**arguments)
-        arguments = {name: value for name, value in arguments.items() if name not in ("cache", "cache_config")}
         # Calls wait during a failover, so the limit of redis-py would soon refuse them.
         super().__init__(connection_class, max_connections or sys.maxsize, **arguments)
 
@@ -98,7 +91,7 @@ class ConnectionPool(redis.asyncio.ConnectionPool):
         return cls(**arguments | arguments_of_url(url))
 
     def set_retry(self, retry: object) -> None:
-        warn_of("retry")
+        divide({"retry": retry})  # It only warns.
 
 
 class Redis(redis.asyncio.Redis):
@@ -109,18 +102,10 @@ class Redis(redis.asyncio.Redis):
     """
 
     def __init__(self, *values: Any, **arguments: Any) -> None:
-        arguments = dict(**inspect.signature(super().__init__).bind_partial(*values).arguments, **arguments)
-        if (pool := arguments.get("connection_pool")) is not None:
-            _check_class(pool.connection_class)
-            super().__init__(**arguments)
-            return
-        names = {"connection_pool", "single_connection_client", "auto_close_connection_pool"} & arguments.keys()
-        own = {name: arguments.pop(name) for name in names}
-        if (path := arguments.pop("unix_socket_path", None)) is not None:
-            arguments["path"] = path
-        place: dict[str, Any] = {} if "path" in arguments else {"host": "localhost", "port": 6379}
-        super().__init__(**own | {"connection_pool": ConnectionPool(**place | {"db": 0} | arguments)})
-        self.auto_close_connection_pool = own.get("auto_close_connection_pool") is not False
+        named = inspect.signature(super().__init__).bind_partial(*values).arguments if values else {}
+        super().__init__(**with_pool(dict(**named, **arguments), ConnectionPool, Connection))
+        if (named | arguments).get("connection_pool") is None:
+            self.auto_close_connection_pool = arguments.get("auto_close_connection_pool") is not False
 
     @classmethod
     def from_url(cls, url: str, **arguments: Any) -> Self:  # type: ignore[override, unused-ignore]
@@ -129,6 +114,21 @@ class Redis(redis.asyncio.Redis):
         The parameters of the URL can be options too. As in redis-py, they replace `arguments`.
         """
         return cls(**arguments | arguments_of_url(url))
+
+    async def execute_command(self, *words: Any, **options: Any) -> Any:
+        # A connection from the pool would double the CPU time. But a tracer may have wrapped the method of redis-py.
+        usual: Any = super().execute_command
+        sample: Any = not self.connection and plans.is_original(usual) and getattr(self.connection_pool, "_sample", 0)
+        if not (found := sample and sample._conversation.shortcut(words, sample.encoder.encode)):
+            return await usual(*words, **options)
+        await found[0].run(found[1:])
+        parse: Any = self.parse_response
+        return await parse(_Answer(found[1].outcome, sample.encoder), words[0], **options)
+
+    def register_script(self, script: Any) -> Any:
+        registered = super().register_script(script)
+        plans.SCRIPTS[registered.sha.encode()] = registered.script
+        return registered
 
     async def scan_iter(  # type: ignore[override, unused-ignore]
         self, match: Any = None, count: int | None = None, _type: str | None = None, **options: Any
@@ -145,12 +145,12 @@ class Redis(redis.asyncio.Redis):
             raise plans.for_redis_py(error) from None
 
 
-def _check_class(connection_class: type) -> None:
-    if not issubclass(connection_class, Connection):
-        raise TypeError(f"this pool would bypass trivet_client: use the ConnectionPool or Connection of {__name__}")
+class _Answer(plans.Answer):
+    async def read_response(self, disable_decoding: bool = False) -> Any:
+        return self.value(disable_decoding)
 
 
-async def _run(steps: Steps[T]) -> T:
+async def _run(steps: Steps[Any]) -> Any:
     try:
         step = next(steps)
         while True:
@@ -161,6 +161,6 @@ async def _run(steps: Steps[T]) -> T:
             else:
                 step = steps.send(result)
     except StopIteration as end:
-        return cast(T, end.value)
+        return end.value
     except ClientError as error:
         raise plans.for_redis_py(error) from None

@@ -7,7 +7,7 @@ which the async form must await, and receives its value.
 import math
 import sys
 from collections import deque
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from typing import Any, Final, TypeVar, cast
 
 import hiredis
@@ -23,7 +23,7 @@ from trivet_client.core.sources import ClusterSource, FixedSource, SentinelSourc
 from trivet_client.core.subscriber import Addition, Subscriber
 from trivet_client.core.watch import Watch
 from trivet_client.dispatcher import Dispatcher
-from trivet_client.errors import ClusterUnavailable, ConnectionRejected, ServerError, WatchError
+from trivet_client.errors import ClusterUnavailable, ConnectionLost, ConnectionRejected, ServerError, WatchError
 from trivet_client.redis_py import plans
 from trivet_client.redis_py.plans import Plan, Words
 from trivet_client.redis_py.settings import Settings, settings_of
@@ -33,12 +33,11 @@ from trivet_wire.reply_reader import ErrorReply, Reply
 
 T = TypeVar("T")
 Steps = Generator[Any, Any, T]
-
 _KINDS: Final = {b"": CHANNEL, b"P": PATTERN, b"S": SHARD_CHANNEL}
 _TOPICS: Final = {start + verb: kind for start, kind in _KINDS.items() for verb in (b"SUBSCRIBE", b"UNSUBSCRIBE")}
 # These commands change an argument of the connection, which then takes the client for its new arguments.
 _CHANGES: Final = {b"SELECT": ("db",), b"CLIENT SETNAME": ("client_name",), b"AUTH": ("username", "password")}
-_OWN: Final = frozenset({b"MULTI", b"EXEC", b"DISCARD", b"WATCH", b"UNWATCH", *_TOPICS, *_CHANGES})
+_OWN: Final = frozenset({b"MULTI", b"EXEC", b"DISCARD", b"WATCH", b"UNWATCH", b"QUIT", b"SCAN", *_TOPICS, *_CHANGES})
 _CROSS_SLOT: Final = "CROSSSLOT The keys of a transaction must share a slot: use a hash tag, or split_transactions=True"
 # The clusters that this process has met. A later client must find the other nodes if the one in the URL is down.
 _CLUSTERS: Final[dict[tuple[Address, ...], Source]] = {}
@@ -62,6 +61,13 @@ class Conversation:
         self.client = client = self.client or (yield from _client_for(self._settings, self._form))
         return cast(BaseClient[bytes], client)
 
+    def shortcut(self, words: Sequence[Any], encode: Callable[[Any], bytes]) -> tuple[Any, Call] | None:
+        """Return a dispatcher and a call, if the command has one key and any connection would run it alike."""
+        client = None if self._settings.is_changed else self._settings.clients.get(self._form)
+        if client is None or (name := encode(words[0])) not in client._dispatcher.calls._simple:
+            return None
+        return client._dispatcher, client._dispatcher.calls.call((name, *map(encode, words[1:])))
+
     def close(self) -> None:
         self._unwatch()
         if self._subscription is not None:
@@ -77,9 +83,10 @@ class Conversation:
             reader.feed(piece)
         replies: list[Reply] = []
         plain: list[Words] = []
+        has_run, simple = False, client._dispatcher.calls._simple
         try:
             while words := reader.gets():
-                name = plans.name_of(words)
+                name = words[0] if words[0] in simple else plans.name_of(words)
                 if self._queued is not None and name not in (b"EXEC", b"DISCARD"):
                     self._queued.append(words)
                     replies.append(b"QUEUED")
@@ -87,17 +94,21 @@ class Conversation:
                     replies.append([b"pong", b"".join(words[1:])])
                 elif name in _OWN:
                     replies += (yield from self._run(client, plain)) if plain else ()
-                    (yield from self._run_own(client, name, words[len(name.split()) :], replies))
-                    client, plain = self.client or client, []
+                    has_run |= bool(plain)
+                    yield from self._run_own(client, name, words[len(name.split()) :], replies)
+                    client, plain, has_run = self.client or client, [], has_run or name == b"EXEC"
                 else:
                     plain.append(words)
             replies += (yield from self._run(client, plain)) if plain else ()
-        except BaseException:
+        except BaseException as error:
             self._queued = None
+            if isinstance(error, ClusterUnavailable) and has_run:
+                raise ConnectionLost(f"some commands have run, but {error}") from None
             raise
         finally:
             self._is_subscribing = False
         self.replies += replies
+        self._first_settings.is_changed |= self._queued is not None
         if self._subscription is not None:
             self._subscription[0].apply_soon(self._subscription[1].signal.notify)
 
@@ -134,29 +145,34 @@ class Conversation:
 
     def _run(self, client: BaseClient[bytes], commands: list[Words]) -> Steps[list[Reply]]:
         dispatcher = client._dispatcher if self._watch is None else _on_primaries(client)
-        planned = yield from _plans(dispatcher, commands)
-        calls = [call for each in planned for call in each.calls]
-        if len(commands) > 1 and (wait := plans.wait_after(calls, commands[-1], dispatcher.clustered)):
-            planned[-1] = Plan([wait])
-            calls.append(wait)
+        maker, planned = dispatcher.calls, None
+        if all(words[0] in maker._simple for words in commands):
+            calls = [maker.call(tuple(words)) for words in commands]
+        else:
+            planned = yield from _plans(dispatcher, commands)
+            calls = [call for each in planned for call in each.calls]
         if calls:
-            (yield dispatcher.run(calls))
+            yield dispatcher.run(calls)
             plans.check_outcomes(calls)
-        return [each.reply() for each in planned]
+        return [each.reply() for each in planned] if planned else [call.outcome for call in calls]
 
     def _run_own(self, client: BaseClient[bytes], name: bytes, words: Words, replies: list[Reply]) -> Steps[None]:
-        """Run a command that concerns the state of the connection, and append its replies."""
+        """Run a command that cannot join a batch, and append its replies."""
         if name in _TOPICS:
             replies += yield from self._subscribe(client, name, words)
             return
         reply: Reply = b"OK"
         try:
             if name in _CHANGES:
-                (yield from self._change(_CHANGES[name], words))
+                yield from self._change(_CHANGES[name], words)
+            elif name == b"SCAN":
+                reply = yield client.execute(name, *words)
+            elif name == b"QUIT":
+                self.close()
             elif name == b"MULTI":
                 self._queued = []
             elif name == b"WATCH":
-                (yield from self._add_watch(client, words))
+                yield from self._add_watch(client, words)
             elif name != b"UNWATCH" and self._queued is None:
                 raise ServerError(f"ERR {name.decode()} without MULTI")
             else:
@@ -178,8 +194,8 @@ class Conversation:
         except ValueError as error:
             raise ServerError(f"ERR {error}") from None
         client = yield from _client_for(settings, self._form)
-        (yield client._dispatcher.reply(_hello(settings)))
-        self._settings, self.client = settings, client
+        yield client._dispatcher.reply(_hello(settings))
+        self._settings, self.client, self._first_settings.is_changed = settings, client, True
 
     def _add_watch(self, client: BaseClient[bytes], keys: Words) -> Steps[None]:
         dispatcher = _on_primaries(client)
@@ -187,7 +203,7 @@ class Conversation:
         if self._watch is None:
             shell, watch = self._watch = dispatcher.runtime.shell(), Watch(call, dispatcher.options)
             try:
-                (yield shell.run(watch.batch))
+                yield shell.run(watch.batch)
                 call.reply()
             except BaseException:
                 self._unwatch()
@@ -195,7 +211,7 @@ class Conversation:
         else:
             watch = dispatcher.watch = self._watch[1]
             call.borrows = False
-            (yield dispatcher.run([call]))
+            yield dispatcher.run([call])
             # EXEC tells of a watch that is lost.
             if not isinstance(call.outcome, WatchError):
                 call.reply()
@@ -209,6 +225,8 @@ class Conversation:
     def _execute(self, client: BaseClient[bytes], commands: list[Words], replies: list[Reply]) -> Steps[Reply]:
         """Return the reply to EXEC. The error of a refused command replaces its QUEUED at the end of `replies`."""
         dispatcher, watch = client._dispatcher, self._watch and self._watch[1]
+        if dispatcher.clustered and any(words[0].upper() == b"SCAN" for words in commands):
+            raise ServerError("CROSSSLOT SCAN cannot be part of a transaction in a cluster")
         planned = yield from _plans(dispatcher, commands)
         parts = plans.parts_of(planned, dispatcher.clustered, watch.call if watch else None)
         if all(each.calls for each in planned):
@@ -218,12 +236,12 @@ class Conversation:
                 # If a watched key has changed, no other slot may be written either.
                 watched = _on_primaries(client)
                 watched.watch = watch
-                (yield watched.run(parts[:1]))
+                yield watched.run(parts[:1])
                 if parts[0].outcome is None or isinstance(parts[0].outcome, WatchError):
                     return None
                 del parts[len(parts) if isinstance(parts[0].outcome, list) else 1 :]
             if rest := parts[1:] if watch else parts:
-                (yield dispatcher.run(rest))
+                yield dispatcher.run(rest)
             plans.check_outcomes(parts)
             if any(isinstance(part.outcome, list) for part in parts):
                 for part in parts:
@@ -253,18 +271,16 @@ class Conversation:
         shell, subscriber = self._subscribed(client, topics)
         self._is_subscribing = True
         shell.apply(self._take, subscriber, sys.maxsize)
-        if is_adding:
-            addition = Addition(topics)
-            try:
-                shell.apply(subscriber.add, topics, addition)
-                (yield shell.run(Until(subscriber.signal, lambda: subscriber.is_complete or addition.error)))
-            finally:
-                shell.apply_soon(subscriber.abandon, addition)
-            if addition.error is not None:
-                shell.apply(subscriber.remove, [topic for topic in topics if topic not in self._topics])
-                raise addition.error
-        else:
-            shell.apply(subscriber.remove, topics)
+        addition = Addition(topics)
+        try:
+            shell.apply(*((subscriber.add, topics, addition) if is_adding else (subscriber.remove, topics)))
+            has_ended = lambda: subscriber.is_complete or subscriber.is_done or addition.error or not is_adding  # noqa: E731
+            yield shell.run(Until(subscriber.signal, has_ended))
+        finally:
+            shell.apply_soon(subscriber.abandon, addition)
+        if addition.error is not None:
+            shell.apply(subscriber.remove, [topic for topic in topics if topic not in self._topics])
+            raise addition.error
         return plans.confirmations(name, topics, self._topics)
 
 
@@ -313,8 +329,8 @@ def _plans(dispatcher: Dispatcher, commands: list[Words]) -> Steps[list[Plan]]:
     planned, maker, topology = [], dispatcher.calls, None
     for words in commands:
         if not maker.table.describes(words[0]):
-            (yield dispatcher.learn(words[0]))
-        if is_broadcast := dispatcher.clustered and plans.needs_all_shards(plans.name_of(words)):
+            yield dispatcher.learn(words[0])
+        if is_broadcast := dispatcher.clustered and plans.name_of(words) in plans.BROADCASTS:
             # No node redirects such a command, so only a new topology shows a new shard.
             topology = topology or (yield dispatcher.refresh())
         planned.append(plans.plan(maker, words, topology if is_broadcast else None))

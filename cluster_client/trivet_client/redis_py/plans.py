@@ -4,17 +4,21 @@ import random
 from collections import Counter
 from collections.abc import Callable, Sequence
 from itertools import chain
-from typing import Any, Final, NamedTuple
+from operator import itemgetter
+from types import MethodType
+from typing import Any, ClassVar, Final, NamedTuple
 
 import redis
+from attrs import define
 from redis.connection import DefaultParser, Encoder  # type: ignore[attr-defined]
 
 from trivet_client import errors
-from trivet_client.core.calls import Call, CallMaker, TransactionCall, WaitCall, full_name
+from trivet_client.arguments import encode_argument
+from trivet_client.core.calls import Call, CallMaker, TransactionCall, full_name
 from trivet_client.core.feeds import SHARD_CHANNEL, Topic
-from trivet_client.errors import ClientError, CrossSlotError, ServerError, WatchError
-from trivet_client.slots import SLOT_COUNT, key_slot
-from trivet_client.topology import Topology, first_slots
+from trivet_client.errors import ClientError, CrossSlotError, ServerError
+from trivet_client.slots import key_slot
+from trivet_client.topology import Topology
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import ErrorReply, Reply
 
@@ -29,8 +33,7 @@ class ConnectionLost(redis.ConnectionError, errors.ConnectionLost):
     """The command, or a part of the pipeline, may have run."""
 
 
-def _first(replies: list[Reply]) -> Reply:
-    return replies[0]
+_first: Final[Callable[[list[Reply]], Reply]] = itemgetter(0)
 
 
 def _counts(replies: list[Reply]) -> Reply:
@@ -41,7 +44,7 @@ def _counts(replies: list[Reply]) -> Reply:
 
 
 # The commands for all primaries, and what joins their replies.
-_BROADCASTS: Final[dict[bytes, Callable[[list[Reply]], Reply]]] = {
+BROADCASTS: Final[dict[bytes, Callable[[list[Reply]], Reply]]] = {
     **dict.fromkeys((b"FLUSHALL", b"FLUSHDB", b"SCRIPT LOAD", b"SCRIPT FLUSH", b"CONFIG SET"), _first),
     **dict.fromkeys((b"FUNCTION LOAD", b"FUNCTION DELETE", b"FUNCTION FLUSH", b"FUNCTION RESTORE"), _first),
     **dict.fromkeys((b"DBSIZE", b"PUBSUB NUMPAT"), sum),
@@ -52,6 +55,8 @@ _BROADCASTS: Final[dict[bytes, Callable[[list[Reply]], Reply]]] = {
 }
 # The commands that are split by slot, with the number of words for each key.
 _SPLIT: Final = {b"MGET": 1, b"MSET": 2, b"DEL": 1, b"UNLINK": 1, b"EXISTS": 1, b"TOUCH": 1}
+# The scripts of register_script() by their SHA-1. A new primary lacks them, and a pipeline could not load them in time.
+SCRIPTS: Final[dict[bytes, Any]] = {}
 
 
 class Plan(NamedTuple):
@@ -62,18 +67,12 @@ class Plan(NamedTuple):
 
     def reply(self) -> Reply:
         outcomes = [call.outcome for call in self.calls]
-        for outcome in outcomes:
-            if isinstance(outcome, Exception):
-                return outcome
-        return self.join(outcomes)
+        return next((each for each in outcomes if isinstance(each, Exception)), None) or self.join(outcomes)
 
     def refusal(self) -> Reply:
         """Return why the command was not queued in a transaction, or None."""
-        return (
-            next((call.outcome for call in self.calls if isinstance(call.outcome, ErrorReply)), None)
-            if self.calls
-            else self.reply()
-        )
+        outcomes = [call.outcome for call in self.calls] or [self.reply()]
+        return next((each for each in outcomes if isinstance(each, ErrorReply)), None)
 
 
 def name_of(words: Words) -> bytes:
@@ -81,18 +80,15 @@ def name_of(words: Words) -> bytes:
     return b" ".join(words[:2]).upper() if name == b"PUBSUB" else name
 
 
-def needs_all_shards(name: bytes) -> bool:
-    return name in _BROADCASTS or name == b"SCAN"
-
-
 def plan(maker: CallMaker, words: Words, topology: Topology | None) -> Plan:
-    """`topology` is that of a cluster if the command needs_all_shards(). A plan without calls replies with an error."""
+    """`topology` is that of a cluster for one of the BROADCASTS. A plan without calls replies with an error."""
     try:
-        if topology is None:
-            return Plan((maker.call(tuple(words)),))
-        if words[0].upper() == b"SCAN":
-            return _scan(maker, words, topology)
-        return Plan(maker.calls_to_primaries(tuple(words), topology), _BROADCASTS[name_of(words)])
+        if topology is not None:
+            return Plan(maker.calls_to_primaries(tuple(words), topology), BROADCASTS[name_of(words)])
+        call = maker.call(tuple(words))
+        if len(words) > 2 and words[0] == b"EVALSHA" and (script := SCRIPTS.get(words[1])) is not None:
+            call.script = encode_argument(script)
+        return Plan((call,))
     except CrossSlotError as error:
         step = _SPLIT.get(words[0].upper())
         if step is not None and (len(words) - 1) % step == 0:
@@ -113,38 +109,7 @@ def _by_slot(maker: CallMaker, words: Words, step: int) -> Plan:
         found = dict(zip(chain(*places.values()), chain(*replies), strict=True))
         return [found[place] for place in sorted(found)]
 
-    return Plan(calls, {b"MGET": values, b"MSET": _first}.get(words[0].upper(), sum))
-
-
-def _scan(maker: CallMaker, words: Words, topology: Topology) -> Plan:
-    """As in `Scans.scan`, the cursor combines that of a node with the first slot of its shard."""
-    if not b"".join(words[1:2]).isdigit():
-        return Plan([maker.call(tuple(words))])
-    cursor, least_slot = divmod(int(words[1]), SLOT_COUNT)
-    slots = sorted(slot for slot in first_slots(topology).values() if slot >= least_slot)
-    if not slots:
-        return Plan((), lambda _: [b"0", []])
-    call = maker.call(("SCAN", cursor, *words[2:]))
-    call.slot, call.primary_only, call.is_broadcast = slots[0], True, True
-
-    def page(replies: list[Reply]) -> Reply:
-        ((next_cursor, keys),) = replies
-        return [b"%d" % (int(next_cursor) * SLOT_COUNT + slots[0] if int(next_cursor) else [*slots, 0][1]), keys]
-
-    return Plan([call], page)
-
-
-def wait_after(calls: Sequence[Call], words: Words, clustered: bool) -> Call | None:
-    """Return the WAIT or WAITAOF that ends a pipeline, if it can follow all `calls` on their connection."""
-    slots = {call.slot for call in calls} - {None}
-    is_wait = (words[0].upper(), len(words)) in ((b"WAIT", 3), (b"WAITAOF", 4)) and all(map(bytes.isdigit, words[1:]))
-    if not is_wait or not calls or (clustered and len(slots) > 1):
-        return None
-    *local, replicas, timeout_ms = map(int, words[1:])
-    wait, slot = WaitCall(replicas, timeout_ms, *local), next(iter(slots), 0)
-    for call in [*calls, wait]:
-        call.slot, call.primary_only = slot, True
-    return wait
+    return Plan(calls, values if words[0].upper() == b"MGET" else _first if step == 2 else sum)
 
 
 def confirmations(name: bytes, topics: Sequence[Topic], subscribed: dict[Topic, None]) -> list[Reply]:
@@ -184,14 +149,13 @@ def parts_of(plans: Sequence[Plan], clustered: bool, watch: Call | None) -> list
 
 def check_outcomes(calls: Sequence[Call]) -> None:
     """Raise if a call has got no reply. redis-py raises one error for a whole pipeline, so it must hold for all."""
-    failures = [each.outcome for each in calls if isinstance(each.outcome, errors.ConnectionLost)]
-    if failures:
-        raise for_redis_py(failures[0])
-    for call in calls:
-        if isinstance(call.outcome, errors.ClusterUnavailable) and not isinstance(call.outcome, WatchError):
-            if any(not each.info.reads_only and not isinstance(each.outcome, Exception) for each in calls):
-                raise ConnectionLost(f"some commands have run, but {call.outcome}")
-            raise for_redis_py(call.outcome)
+    failures = [each.outcome for each in calls if isinstance(each.outcome, ClientError)]
+    for failure in sorted(failures, key=lambda each: not isinstance(each, errors.ConnectionLost)):
+        writes = (call.outcome for call in calls if not call.info.reads_only)
+        if isinstance(failure, errors.ClusterUnavailable) and not all(type(each) is type(failure) for each in writes):
+            raise ConnectionLost(f"some commands have run, but {failure}")
+        if not isinstance(failure, ServerError):
+            raise failure
 
 
 def for_redis_py(error: ClientError | ErrorReply) -> Exception:
@@ -214,10 +178,27 @@ def converted(reply: Reply, encoder: Encoder | None) -> Reply:
     return for_redis_py(reply) if isinstance(reply, ClientError | ErrorReply) else reply
 
 
+def is_original(method: Any) -> bool:
+    return type(method) is MethodType and method.__func__.__globals__["__name__"].startswith("redis.")
+
+
+@define
+class Answer:
+    """One reply, in place of the connection that redis-py would read it from."""
+
+    reply: Reply
+    encoder: Encoder
+    _resp2_fallback: ClassVar = False
+
+    def value(self, disable_decoding: bool) -> Reply:
+        reply = converted(self.reply, self.encoder if self.encoder.decode_responses and not disable_decoding else None)
+        if isinstance(reply, Exception):
+            raise reply
+        return reply
+
+
 class NoRetry:
-    """Stands in for redis-py's `Retry`. It does not even report a failure: a pipeline that watches keys would turn a
-    lost reply to EXEC into a WatchError, after which the caller runs the transaction again.
-    """
+    """It reports no failure: redis-py would turn a lost reply to EXEC into a WatchError, and callers then repeat."""
 
     def call_with_retry(self, do: Callable[[], Any], *_arguments: object, **_options: object) -> Any:
         return do()

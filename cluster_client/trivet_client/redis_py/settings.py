@@ -21,10 +21,8 @@ _OURS: Final = frozenset(
     {*fields_dict(Options), *NAMES_OF_REDIS_PY, *_PLACE, "credential_provider", "split_transactions"}
     | {"sentinel_username", "sentinel_password"}
 )
-_IGNORED: Final = urls.IGNORED | {
-    "driver_info": urls.IGNORED["lib_name"],
-    **dict.fromkeys(("socket_type", "cache", "cache_config"), "the client has its own sockets, and `near_cache`"),
-}
+_IGNORED: Final = urls.IGNORED | {"driver_info": urls.IGNORED["lib_name"]}
+_REFUSED: Final = frozenset({"redis_connect_func", "command_packer", "socket_type", "cache", "cache_config"})
 # The connection classes of redis-py keep these as attributes, which libraries read.
 _SHARED: Final = frozenset({"host", "port", "db", "username", "password", "client_name", "protocol", "socket_timeout"})
 _SETTINGS: Final["weakref.WeakValueDictionary[object, Settings]"] = weakref.WeakValueDictionary()
@@ -32,6 +30,9 @@ _SETTINGS: Final["weakref.WeakValueDictionary[object, Settings]"] = weakref.Weak
 
 class Settings:
     """All connections with equal arguments share one of these, and through it one client."""
+
+    # A command such as SELECT or MULTI has left a state on one of the connections.
+    is_changed = False
 
     def __init__(self, arguments: Mapping[str, Any]) -> None:
         self.arguments = arguments
@@ -62,10 +63,9 @@ def divide(arguments: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]
     ours, theirs = {}, {}
     for name, value in arguments.items():
         if name in _IGNORED:
-            # django-redis always passes the default parser.
-            if value and value is not DefaultParser:
-                warn_of(name)
-        elif name in ("redis_connect_func", "command_packer") or (name[:4] == "ssl_" and name not in urls.PARAMETERS):
+            if value and value is not DefaultParser:  # django-redis always passes it
+                warnings.warn(f"trivet_client ignores the option {name}: {_IGNORED[name]}", stacklevel=4)
+        elif name in _REFUSED or (name[:4] == "ssl_" and name not in urls.PARAMETERS):
             if value:
                 raise TypeError(f"trivet_client cannot honour the argument {name}")
         elif name in _OURS or name in urls.PARAMETERS:
@@ -77,8 +77,20 @@ def divide(arguments: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]
     return ours, theirs | {name: ours[name] for name in _SHARED & ours.keys()}
 
 
-def warn_of(name: str) -> None:
-    warnings.warn(f"trivet_client ignores the option {name}: {_IGNORED[name]}", stacklevel=4)
+def with_pool(arguments: dict[str, Any], pool_class: type, connection_class: type) -> dict[str, Any]:
+    """Return the arguments for the `Redis` of redis-py: a pool that has those of the connections, and the others."""
+    if (pool := arguments.pop("connection_pool", None)) is not None:
+        check_class(pool.connection_class, connection_class)
+        return arguments | {"connection_pool": pool}
+    names = {"single_connection_client", "auto_close_connection_pool"} & arguments.keys()
+    own, path = {name: arguments.pop(name) for name in names}, arguments.pop("unix_socket_path", arguments.get("path"))
+    place = {"host": "localhost", "port": 6379} if path is None else {"path": path}
+    return own | {"connection_pool": pool_class(**{"db": 0, **place, **arguments})}
+
+
+def check_class(given: type, ours: type) -> None:
+    if not issubclass(given, ours):
+        raise TypeError(f"this pool would bypass trivet_client: use the ConnectionPool of {ours.__module__}")
 
 
 def arguments_of_url(url: str) -> dict[str, Any]:

@@ -124,6 +124,13 @@ def _redis_py(module: str, address: Address) -> Any:
     return importlib.import_module(module).RedisCluster(host=address.host, port=address.port)
 
 
+def _classes(form: str, address: Address) -> Any:
+    """The pipelines of redis-py's cluster client are no transactions, so these are none either."""
+    client = importlib.import_module(f"trivet_client.redis_py{form}").Redis(host=address.host, port=address.port)
+    client.pipeline = partial(client.pipeline, transaction=False)
+    return client
+
+
 LOADS: Final = (Load("one caller", 1, 2000), Load("100 callers", 100, 6000), Load("pipeline of 10,000", 0, 10_000))
 LIBRARIES: Final = (
     Library("trivet, asyncio", "trivet_client", partial(_asyncio_cpu_s, lambda address: ClusterClient([address]))),
@@ -131,6 +138,8 @@ LIBRARIES: Final = (
     Library(
         "trivet, blocking", "trivet_client", partial(_blocking_cpu_s, lambda address: sync.ClusterClient([address]))
     ),
+    Library("trivet as redis-py, asyncio", "redis", partial(_asyncio_cpu_s, partial(_classes, ".asyncio"))),
+    Library("trivet as redis-py, blocking", "redis", partial(_blocking_cpu_s, partial(_classes, ""))),
     Library("redis-py, asyncio", "redis", partial(_asyncio_cpu_s, partial(_redis_py, "redis.asyncio"))),
     Library("redis-py, blocking", "redis", partial(_blocking_cpu_s, partial(_redis_py, "redis"))),
     Library("valkey-glide, asyncio", "glide", partial(_asyncio_cpu_s, glide_client)),
