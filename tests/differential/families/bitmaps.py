@@ -10,7 +10,8 @@ _OFFSETS: Final = [
 ]
 _FIELD_OFFSETS: Final = [b"#0", b"#1", b"#3", b"#17", b"#", b"#-1", b"#x", b"##1"]
 # Products of these numbers and field widths overflow 64 bits.
-_WIDE_OFFSETS: Final = [b"#4611686018427387904", b"#9223372036854775807", b"#1152921504606846976"]
+# Larger ones wrap before Redis 8.10: see test_late_refusals.py.
+_WIDE_OFFSETS: Final = [b"#144115188075855871", b"#72057594037927936"]
 _TYPES: Final = [
     *[b"u1", b"i1", b"u2", b"i5", b"u8", b"i8", b"u16", b"i16", b"u31", b"i32", b"u33", b"i63", b"u63", b"i64"],
     *[b"u64", b"i65", b"u0", b"i0", b"U8", b"8", b"", b"u", b"i-1", b"u8\x00x", b"u 8", b"u08"],

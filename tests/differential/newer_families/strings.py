@@ -23,6 +23,8 @@ def _set(gen: Generator) -> Arguments:
     others = [gen.timed(b"KEEPTTL"), [b"KEEPTTL"], [gen.option(b"NX", b"XX")], _condition(gen)]
     options = [_condition(gen), *gen.random.sample(others, gen.random.choice((0, 1, 1, 2)))]
     gen.random.shuffle(options)
+    # Only Redis 8.10 also refuses NX and XX after a condition: see test_late_refusals.py.
+    options.sort(key=lambda option: option[0][:2].upper() not in (b"NX", b"XX"))
     return (b"SET", gen.key(), common_value(gen), *[word for option in options for word in option])
 
 

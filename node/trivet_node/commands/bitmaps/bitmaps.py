@@ -32,14 +32,17 @@ _OPERATIONS: Final[dict[bytes, int]] = {
 def parse_bit_offset(server: Server, client: Client, text: bytes, field_bits: int = 0) -> int:
     """Return `text` as the index of a bit. proto-max-bulk-len limits it, but not for our primary.
 
-    With `field_bits`, `#3` means the fourth field of that size. This product wraps at 64 bits, as in Redis.
+    With `field_bits`, `#3` means the fourth field of that size. For our primary, this product wraps at 64 bits,
+    as it did in release 0.9 and before Redis 8.10.
     """
     counts_fields = field_bits > 0 and text.startswith(b"#")
     offset = parse_integer(text[1:] if counts_fields else text)
     if offset is None:
         raise CommandError(_BAD_OFFSET)
     if counts_fields:
-        offset = offset * field_bits & 2**64 - 1
+        offset *= field_bits
+        if client.flags & PRIMARY != 0:
+            offset = offset & 2**64 - 1
     if 0 <= offset < _ALWAYS_ALLOWED:
         return offset
     within = client.flags & PRIMARY != 0 or offset >> 3 < server.config.proto_max_bulk_len

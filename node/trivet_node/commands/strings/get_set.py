@@ -6,7 +6,7 @@ replicas at the same time.
 
 from typing import Final, final
 
-from trivet_node.clients.client import Client
+from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.command import DENYOOM, FAST, READONLY, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import integer_in, option, parse_expiry_ms
 from trivet_node.commands.key_changes import delete_and_propagate
@@ -166,6 +166,9 @@ def set_(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 def _set_with_options(server: Server, client: Client, arguments: list[bytes]) -> None:
     options = SetOptions(arguments, 3, _SET_OPTIONS)
+    # Redis 8.4 to 8.8 accept NX or XX after a condition, so their streams and append-only files can have both.
+    if options.condition_at != 0 and options.flags & (_NX | _XX) != 0 and client.flags & PRIMARY == 0:
+        raise CommandError(errors.SYNTAX)
     expires_at_ms = options.expires_at_ms("set", server.keyspace.now_ms)
     database = client.database
     key = arguments[1]
