@@ -225,7 +225,7 @@ class EventClasses(Kind[str]):
         return value.replace("n", "") if "A" in value else value
 
     def lines(self, name: str, value: str) -> list[str]:
-        return [config_line(name, self.show(value), always_quoted=True)]
+        return [config_line(name, value, always_quoted=True)]
 
 
 def parse_choices(words: list[str], choices: tuple[str, ...]) -> list[str]:

@@ -11,7 +11,7 @@ Two comments, which Redis ignores, tell the next start about the files: `# ended
 import re
 from typing import Final, NamedTuple, final
 
-from trivet_wire.config_text import quoted, to_bytes, to_text
+from trivet_wire.config_text import config_line, to_bytes, to_text
 from trivet_wire.quoting import split_words
 
 BASE: Final = "b"
@@ -20,7 +20,6 @@ INCREMENT: Final = "i"
 
 _LINE_MAX: Final = 1024
 _WORDS_MIN: Final = 6
-_PLAIN_NAME: Final = re.compile(r"[!-~]+")
 _NUMBER: Final = re.compile(rb"[+-]?[0-9]+")
 _ENDING: Final = re.compile(rb"# ended (\S+) ([0-9]{1,19}) ([0-9a-f]{8})\n")
 _REPAIRED: Final = b"# repaired\n"
@@ -48,8 +47,7 @@ class AofFile:
         self.kind: str = kind
 
     def encode(self) -> bytes:
-        name = self.name if _PLAIN_NAME.fullmatch(self.name) and not set(self.name) & {'"', "\\"} else quoted(self.name)
-        return to_bytes(f"file {name} seq {self.number} type {self.kind}\n")
+        return to_bytes(config_line("file", self.name, "seq", self.number, "type", self.kind) + "\n")
 
 
 @final

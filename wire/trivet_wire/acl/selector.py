@@ -193,7 +193,7 @@ class Selector:
         command = self._find(container.lower())
         if "|" in command:
             raise RuleError(_ARGUMENT_OF_SUBCOMMAND)
-        if not argument:
+        if not argument or _has_spaces(argument):
             raise RuleError(SYNTAX_ERROR)
         if self.catalog.subcommands(command):
             self.set_command(self._find(name.lower()), allowed=True)

@@ -15,7 +15,7 @@ from trivet_wire.acl.categories import CommandCatalog
 from trivet_wire.acl.rules import command_rules
 from trivet_wire.acl.selector import AccessRequest, Denial, RuleError, Selector, is_valid_name
 from trivet_wire.config_text import to_text
-from trivet_wire.quoting import split_words
+from trivet_wire.quoting import quoted, split_words
 
 DEFAULT: Final = b"default"
 _DEFAULT_RULES: Final = (b"+@all", b"~*", b"&*", b"on", b"nopass")
@@ -89,8 +89,9 @@ class User:
     def describe(self) -> bytes:
         """Return the rules that make this user, as ACL LIST and configuration files contain them."""
         words = [word.encode() for word in self.flags()] + [b"#" + digest for digest in self.passwords]
-        words.append(_describe_selector(self.own))
-        return b" ".join(words + [b"(%s)" % _describe_selector(selector) for selector in self.selectors[1:]])
+        words += _rules_of(self.own)
+        words += [b"(%s)" % b" ".join(map(_inner_rule, _rules_of(selector))) for selector in self.selectors[1:]]
+        return b" ".join(words)
 
     def copy_from(self, other: "User") -> None:
         """Take all but the name of another user."""
@@ -144,10 +145,18 @@ def _hash(password: bytes) -> bytes:
     return hashlib.sha256(password).hexdigest().encode()
 
 
-def _describe_selector(selector: Selector) -> bytes:
+def _rules_of(selector: Selector) -> list[bytes]:
     words = [b"~*"] if selector.all_keys else [bytes(pattern) for pattern in selector.keys]
+    if len(words) > 1:
+        # The rule `~*` tolerates no other patterns.
+        words = [b"%RW~*" if word == b"~*" else word for word in words]
     words += [b"&*"] if selector.all_channels else [b"resetchannels", *(b"&" + one for one in selector.channels)]
-    return b" ".join([*words, command_rules(selector)])
+    return words + command_rules(selector).split(b" ")
+
+
+def _inner_rule(rule: bytes) -> bytes:
+    """Return a rule for the inside of parentheses, where quotes group words and a final `)` would end the selector."""
+    return quoted(rule) if rule.endswith(b")") or b'"' in rule or b"'" in rule else rule
 
 
 class Users:

@@ -61,6 +61,8 @@ def load_users(users: Users, path: str, read: Callable[[], bytes]) -> list[User]
 
 def set_user(users: Users, arguments: list[bytes]) -> User:
     """Handle ACL SETUSER and return the user. The caller closes its clients that lose their subscriptions."""
+    if not arguments[2]:
+        raise CommandError(b"ERR Usernames can't be empty")
     if not is_valid_name(arguments[2]):
         raise CommandError(f"ERR {BAD_USER_NAME}".encode())
     try:

@@ -1,0 +1,171 @@
+"""Whatever a node or a sentinel accepts from its users and saves, the next start reads back the same."""
+
+import random
+from pathlib import Path
+
+import pytest
+
+from tests.support.cluster_node import TestClusterNode
+from tests.support.node import TestNode
+from tests.support.sentinel_harness import MY_ID, SentinelHarness
+from trivet_node.cluster.config_file import decode_config, encode_config
+from trivet_node.cluster.options import ClusterOptions
+from trivet_node.config.loading import load_config
+from trivet_node.config.rewriting import rewrite
+from trivet_node.config.settings import SETTINGS
+from trivet_node.persistence.aof_manifest import Manifest, decode_manifest
+from trivet_node.server.connections.acl import load_configured_users
+from trivet_sentinel.commands.table import CATALOG, execute
+from trivet_sentinel.config import loading, state_file
+from trivet_sentinel.config.users import load_users
+from trivet_sentinel.machine.state import Sentinel
+from trivet_wire.acl import file
+from trivet_wire.acl.users import Users
+from trivet_wire.config_text import to_bytes, to_text
+from trivet_wire.process.files import DISK
+from trivet_wire.quoting import quoted
+
+PIECES = [
+    *(bytes([byte]) for byte in b"ab1*()\"'\\#|,=@: \t\n\r\v\0\x1c\xff"),
+    b" +flushall",
+    "\u2028".encode(),
+    b"\\x20",
+]
+seeds = pytest.mark.parametrize("seed", range(3))
+
+
+def some_text(draw: random.Random) -> bytes:
+    return b"".join(draw.choices(PIECES, k=draw.choice((0, 1, 1, 2, 3))))
+
+
+def some_user(draw: random.Random, command: bytes) -> list[bytes]:
+    """Return the arguments of ACL SETUSER. `command` takes a first argument."""
+
+    def rule() -> bytes:
+        return draw.choice((b"~", b"%R~", b"%RW~", b"&", b"+%s|" % command)) + some_text(draw)
+
+    selector = b"(%s)" % b" ".join(quoted(rule()) for _ in range(draw.randint(1, 2)))
+    rules = draw.sample([b"on", b">" + some_text(draw), b"%RW~*", rule(), rule(), selector, selector], 3)
+    return [draw.choice((b"app", some_text(draw))), *rules]
+
+
+def rights(users: Users) -> list[object]:
+    """Return the users' lines, and what a line could show wrongly."""
+    found = [user for name in users.names() if (user := users.find(name))]
+    selectors = [(user.name, one.commands, one.first_arguments) for user in found for one in user.selectors]
+    return [*users.lines(), *selectors]
+
+
+def check_users(node: TestNode) -> None:
+    users = node.server.users
+    again = Users(users.catalog)
+    file.load(again, "users.acl", lambda: file.render(users))
+    assert rights(again) == rights(users)
+    text = rewrite("", node.server.config, users=file.user_lines(users, ""))
+    restarted = TestNode(load_config(["node.conf"], lambda _: [text]))
+    load_configured_users(restarted.server)
+    assert rights(restarted.server.users) == rights(users)
+
+
+@seeds
+def test_users_in_the_acl_file_and_the_configuration(seed: int) -> None:
+    draw, node = random.Random(seed), TestNode()
+    replies = [node.call("ACL", "SETUSER", *some_user(draw, b"select")) for _ in range(40)]
+    assert b"OK" in replies
+    check_users(node)
+
+
+@pytest.mark.parametrize("rules", [["(+get ~order:(eu|us))"], ['("~it\'s" +get)'], ["%R~*", "%W~*", "~a"]])
+def test_unusual_patterns_are_kept(rules: list[str]) -> None:
+    node = TestNode()
+    assert node.call("ACL", "SETUSER", "app", "on", *rules) == b"OK"
+    check_users(node)
+
+
+@pytest.mark.parametrize("words", [["app", "+select|0 +flushall"], ["app", '("+select|0 +flushall")'], ["", "on"]])
+def test_users_that_a_file_cannot_hold_are_refused(words: list[str]) -> None:
+    node = TestNode()
+    assert node.call("ACL", "SETUSER", *words).startswith("ERR ")
+    assert node.run("ACL USERS") == [b"default"]
+
+
+def test_a_configuration_with_a_nameless_user_still_opens() -> None:
+    node = TestNode(load_config(["node.conf"], lambda _: ['user "" on nopass resetchannels -@all']))
+    load_configured_users(node.server)
+    assert node.run("ACL USERS") == [b"", b"default"]
+
+
+@seeds
+def test_settings(seed: int) -> None:
+    draw, node = random.Random(seed), TestNode()
+    names = [name for name, row in SETTINGS.items() if name == row.name and name != "dir"]
+    for name in names:
+        for text in (some_text(draw), some_text(draw)) if seed else (b"",):
+            node.call("CONFIG", "SET", name, text)
+    assert node.run("CONFIG SET notify-keyspace-events AnK") == b"OK"
+    again = load_config(["node.conf"], lambda _: [rewrite("", node.server.config)])
+    for name in names:
+        attribute = SETTINGS[name].attribute
+        assert getattr(again, attribute) == getattr(node.server.config, attribute), name
+
+
+@seeds
+def test_nodes_conf(seed: int) -> None:
+    draw, node = random.Random(seed), TestClusterNode()
+    names = [name for name in SETTINGS if name.startswith(("cluster-announce", "external-endpoint"))]
+    for _ in range(200):
+        node.call("CONFIG", "SET", draw.choice(names), some_text(draw) + draw.choice((b"", b":1")))
+        mine = node.state.myself
+        again = decode_config(encode_config(node.state), ClusterOptions(), draw).myself
+        assert (again.host, again.hostname, again.metadata) == (mine.host, mine.hostname, mine.metadata)
+
+
+@seeds
+def test_sentinel_conf(seed: int, tmp_path: Path) -> None:
+    draw, harness = random.Random(seed), SentinelHarness()
+    path = tmp_path / "sentinel.conf"
+    sentinel, users = harness.sentinel, harness.server.users
+    lines: list[str] = []
+    for _ in range(10):
+        for request in (
+            ("SENTINEL", "MONITOR", some_text(draw), some_text(draw), "6379", "1"),
+            ("SENTINEL", "SET", "m", draw.choice(("auth-pass", "auth-user")), some_text(draw)),
+            ("SENTINEL", "SET", "m", "rename-command", some_text(draw), some_text(draw)),
+            (
+                "SENTINEL",
+                "CONFIG",
+                "SET",
+                draw.choice(("announce-ip", "sentinel-user", "sentinel-pass")),
+                some_text(draw),
+            ),
+            ("ACL", "SETUSER", *some_user(draw, b"ping")),
+        ):
+            execute(
+                harness.server,
+                harness.client,
+                [word.encode() if isinstance(word, str) else word for word in request],
+                harness.now_ms,
+            )
+        path.write_bytes(to_bytes(state_file.render(lines, sentinel, file.user_lines(users, ""))))
+        config = loading.load(DISK, path, ())
+        again = Sentinel(MY_ID, draw, config.options)
+        state_file.restore(config, again)
+        assert again.options == sentinel.options
+        assert groups_of(again) == groups_of(sentinel)
+        assert rights(load_users(config, CATALOG)) == rights(users)
+        lines = config.lines
+
+
+def groups_of(sentinel: Sentinel) -> dict[str, object]:
+    return {name: (group.primary.address, group.settings) for name, group in sentinel.groups.items()}
+
+
+@seeds
+def test_the_manifest(seed: int) -> None:
+    draw = random.Random(seed)
+    for _ in range(200):
+        manifest = Manifest(to_text(some_text(draw)))
+        manifest.replace_base(manifest.next_base_name("rdb"), 0)
+        manifest.add_increment()
+        again = decode_manifest(manifest.name, manifest.encode())
+        assert [each.name for each in again.files()] == [each.name for each in manifest.files()]
