@@ -30,6 +30,7 @@ from trivet_node.server.connections import shared_events
 from trivet_node.server.connections.acl import log_in
 from trivet_node.server.connections.lifecycle import reset_authentication, stop_tracking, unwatch_all
 from trivet_node.server.execution import receipts
+from trivet_node.server.execution.tracking import send_broadcasts
 from trivet_node.server.modules import module_versions
 from trivet_node.server.scripting import sharing
 from trivet_node.server.search import sharing as search
@@ -94,6 +95,8 @@ def hello(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def _log_in(server: Server, client: Client, command: bytes, credentials: tuple[bytes, bytes]) -> None:
+    if client.tracking is not None:
+        send_broadcasts(server)
     if not log_in(server, client, command, credentials[0], credentials[1]):
         raise CommandError(errors.WRONG_PASSWORD)
 

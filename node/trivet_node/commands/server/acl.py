@@ -6,6 +6,7 @@ from trivet_node.clients.client import Client
 from trivet_node.command import ADMIN, LOADING, NOSCRIPT, STALE, Command, CommandError, container, look_up
 from trivet_node.commands.documentation import help_
 from trivet_node.server.connections import acl
+from trivet_node.server.execution.tracking import send_broadcasts
 from trivet_node.server.state import Server
 from trivet_wire.acl import file, replies
 from trivet_wire.commands import acl as shared
@@ -16,6 +17,7 @@ from trivet_wire.config_text import to_bytes
 def setuser(server: Server, client: Client, arguments: list[bytes]) -> None:
     """ACL SETUSER username [rule ...]."""
     is_new = server.users.find(arguments[2]) is None
+    send_broadcasts(server)
     user = shared.set_user(server.users, arguments)
     if not is_new:
         own = acl.clients_of(server, [user])
@@ -40,6 +42,7 @@ def deluser(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 def load(server: Server, client: Client, arguments: list[bytes]) -> None:
     """ACL LOAD."""
+    send_broadcasts(server)
     removed = shared.load_users(server.users, server.config.aclfile, server.drivers.config.read_acl_file)
     acl.update_clients(server)
     acl.close_clients(server, acl.clients_of(server, removed), client)

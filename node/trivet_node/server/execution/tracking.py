@@ -3,7 +3,8 @@
     start()                  CLIENT TRACKING ON; stop_tracking() ends it
     record_reads()           a client has read keys
     send_deferred()          send the invalidations that had to follow the caller's reply
-    send_broadcasts()        after a batch of requests: tell the clients in broadcasting mode
+    send_broadcasts()        after a batch of requests: tell the clients in broadcasting mode;
+                             also before a client's rights change, so that the old ones apply to earlier changes
     enforce_table_limit()    tracking-table-max-keys
 
 A RESP3 client receives a push `invalidate`. With REDIRECT to a RESP2 client, that client receives a message of the
@@ -16,7 +17,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from trivet_node.clients.client import SUBSCRIBED, TRACKING, Client
+from trivet_node.clients.client import RESTRICTED, SUBSCRIBED, TRACKING, Client
 from trivet_node.command import Command
 from trivet_node.keyspace.listener import KeyspaceListener
 from trivet_node.server.connections.lifecycle import stop_tracking_if_unused
@@ -105,7 +106,7 @@ def send_deferred(server: Server) -> None:
 
 
 def send_broadcasts(server: Server) -> None:
-    """Tell the clients in broadcasting mode which keys have changed since the last call."""
+    """Tell the clients in broadcasting mode which keys have changed since the last call, if they may read them."""
     table = server.tracking
     table.has_changes = False
     for _, registered in sorted(table.prefixes.items()):
@@ -114,12 +115,20 @@ def send_broadcasts(server: Server) -> None:
         keys = sorted(changes)
         for client_id in sorted(registered.client_ids) if keys else []:
             client = server.clients[client_id]
+            told = _readable(client, keys)
             if client.tracking is not None and client.tracking.noloop:
-                others = [key for key in keys if changes[key] != client_id]
-                if others:
-                    _send(server, client, others)
-            else:
-                _send(server, client, keys)
+                told = [key for key in told if changes[key] != client_id]
+            if _breaks_reply(server, client):
+                table.deferred.extend([(client, key) for key in told])
+            elif told:
+                _send(server, client, told)
+
+
+def _readable(client: Client, keys: list[bytes]) -> list[bytes]:
+    user = client.user
+    if user is None or client.flags & RESTRICTED == 0:
+        return keys
+    return [key for key in keys if any(one.allows_key(key, reads=True, writes=False) for one in user.selectors)]
 
 
 def enforce_table_limit(server: Server, added: i64 = 0) -> None:
@@ -142,14 +151,18 @@ def _invalidate_copies(server: Server, key: bytes, changed_by: Client | None) ->
             _send_or_defer(server, client, key)
 
 
+def _breaks_reply(server: Server, client: Client) -> bool:
+    """Return whether an invalidation for `client` would now break into the caller's reply."""
+    caller = server.caller
+    if caller is not None and client is not caller and server.call_depth > 1 and client.tracking is not None:
+        # As in Redis, redirected invalidations precede the caller's reply, but must not break into that of EXEC.
+        return client.tracking.redirect == caller.id
+    return client is caller
+
+
 def _send_or_defer(server: Server, client: Client, key: bytes | None) -> None:
     """Send an invalidation of `key` (None: all keys), after the caller's reply if it would break into that."""
-    caller = server.caller
-    breaks_reply = client is caller
-    if not breaks_reply and caller is not None and server.call_depth > 1 and client.tracking is not None:
-        # As in Redis, redirected invalidations precede the caller's reply, but must not break into that of EXEC.
-        breaks_reply = client.tracking.redirect == caller.id
-    if breaks_reply:
+    if _breaks_reply(server, client):
         server.tracking.deferred.append((client, key))
     else:
         _send(server, client, None if key is None else [key])

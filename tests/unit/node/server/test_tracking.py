@@ -214,3 +214,45 @@ def test_client_list_shows_tracking() -> None:
     assert told.read() == [[b"tracking-redir-broken", other.client.id]]
     assert "flags=tR " in told.run("CLIENT INFO").decode()
     assert " redir=-1 " in node.connect().run("CLIENT INFO").decode()
+
+
+def _shop_client(node: TestNode, options: str = "") -> Connection:
+    node.run("ACL SETUSER shop on nopass +@all &* ~shop:* %W~log:* (%R~price:*)")
+    client = _tracking_client(node, f"BCAST {options}")
+    assert client.run("AUTH shop any") == b"OK"
+    return client
+
+
+def test_broadcasts_name_only_keys_that_the_user_may_read() -> None:
+    node = TestNode()
+    client, unrestricted = _shop_client(node), _tracking_client(node, "BCAST")
+    node.run("MSET shop:1 1 session:1 1 log:1 1 price:1 1")
+    send_broadcasts(node.server)
+    assert client.read() == [[b"invalidate", [b"price:1", b"shop:1"]]]
+    assert unrestricted.read() == [[b"invalidate", [b"log:1", b"price:1", b"session:1", b"shop:1"]]]
+    node.run("SET session:1 2")
+    send_broadcasts(node.server)
+    assert client.read() == []
+
+
+def test_redirected_broadcasts_follow_the_user_that_tracks() -> None:
+    node = TestNode()
+    receiver = node.connect()
+    receiver.run("SUBSCRIBE __redis__:invalidate")
+    _shop_client(node, f"REDIRECT {receiver.client.id}")
+    node.run("MSET shop:1 1 session:1 1")
+    send_broadcasts(node.server)
+    assert receiver.read() == [[b"message", b"__redis__:invalidate", [b"shop:1"]]]
+
+
+def test_a_change_is_broadcast_under_the_rules_of_its_time() -> None:
+    node = TestNode()
+    client = _shop_client(node)
+    node.run("MSET shop:1 1 session:1 1")
+    node.run("ACL SETUSER shop resetkeys ~session:*")
+    node.run("MSET shop:2 1 session:2 1")
+    assert client.read() == _pushed("shop:1")
+    assert client.run_all("MULTI\r\nPING\r\nAUTH default any\r\nEXEC")[3:] == [[b"PONG", b"OK"], *_pushed("session:2")]
+    node.run("SET shop:3 1")
+    send_broadcasts(node.server)
+    assert client.read() == _pushed("shop:3")
