@@ -134,7 +134,7 @@ def tick(state: ClusterState) -> None:
         assert primary is not None, "a change of the role ends the manual failover"
         _send_request(state, primary)
     elif _has_all_writes(state) and not state.candidacy.forced and state.shard_slots() != 0:
-        state.log("notice", "All master replication stream processed, manual failover can start.")
+        state.log("notice", "This replica has all writes of its paused primary, so the manual failover can start.")
         state.reach(_CAUGHT_UP)
         election.start_forced(state)
 

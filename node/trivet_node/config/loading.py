@@ -3,8 +3,8 @@
     trivet node [file.conf] [-] [--option value ...] [-]
 
 Options of the command line are treated as further lines of the file, so that they override it. `include` reads another
-file in its place. The text of a ConfigError is the one that redis-server prints on standard error before it exits with
-status 1. (Redis: main, loadServerConfig.)
+file in its place. The text of a ConfigError is for standard error, before the node exits with status 1.
+(Redis: main, loadServerConfig.)
 """
 
 import os.path
@@ -93,7 +93,7 @@ class _Loader:
         try:
             texts = self.read_files(path)
         except OSError as error:
-            raise ConfigError(f"Fatal error, can't open config file '{path}': {error.strerror}") from error
+            raise ConfigError(f"Cannot read the configuration '{path}': {error.strerror}. Check the path.") from error
         return [line for text in texts for line in lines_of(text)]
 
     def load(self, lines: list[str], source: str, first: int = 1) -> None:

@@ -183,7 +183,7 @@ def _save_if_needed(server: Server) -> bool:
     if snapshots.save(server):
         return True
     if FORCE in shutdown.options:
-        server.log.warning("Error trying to save the DB. Exit anyway.")
+        server.log.warning("The last snapshot has failed, but FORCE ends the node. Check its disk before a restart.")
         return True
     server.log.warning("Error trying to save the DB, can't exit.")
     server.drivers.process.notify_supervisor("STATUS=Error trying to save the DB, can't exit.")
@@ -207,9 +207,10 @@ def _log_replicas(server: Server) -> None:
     for replica in lagging:
         behind = server.replication.history.offset - replica.acknowledged
         lag_s = replica.lag_s(server.monotonic_ms) if replica.state == ONLINE else 0
+        # Redis' test suite waits for the first two words (integration/shutdown).
         server.log.warning(
-            f"Lagging replica {replica.name()} reported offset {behind} behind master, lag={lag_s}, "
-            f"state={replica.state_name()}.",
+            f"Lagging replica {replica.name()} lacks {behind} bytes of writes (lag={lag_s}, "
+            f"state={replica.state_name()}). Promote another one, or restart this node.",
         )
     in_sync = len(replicas) - len(lagging)
     server.log.notice(f"{in_sync} of {len(replicas)} replicas are in sync when shutting down.")

@@ -98,7 +98,7 @@ class NodeConfig(ConfigControl):
         try:
             listeners = open_tcp_listeners(self._host, self._config, self._tls)
         except ListenError as error:
-            self._host.log("warning", f"Warning: Could not create server TCP listening socket {error}")
+            self._host.log("warning", f"Cannot listen on {error}. Choose another port or bind address.")
             related = (each for each in causes if each == "bind" or getattr(self._config, each) == error.port)
             cause = next(related, causes[0])
             if cause == "bind":

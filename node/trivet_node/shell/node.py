@@ -84,7 +84,8 @@ class Node:
             log.warning(f"Failed to configure TLS: {error}")
             return False
         except ListenError as error:
-            log.warning(f"Warning: Could not create server TCP listening socket {error}")
+            log.warning(f"Cannot listen on {error}. Choose another port or bind address.")
+            # Redis' test suite waits for this line, and then tries another port.
             log.warning(f"Failed listening on port {self.config.port} (TCP), aborting.")
             return False
         # Redis lets two nodes save to the same file, and says nothing.
@@ -200,14 +201,14 @@ class Node:
             listeners = open_bus_listeners(self._host, self.config)
             lock = join_cluster(self._host, self.server)
         except ListenError as error:
+            # Redis' test suite waits for this line, and then tries another port.
             log.warning(f"Failed listening on the cluster bus: {error}, aborting.")
         except ConfigFileError as error:
             log.warning(f"Unrecoverable error: corrupted cluster config file. {error}. The file was not changed.")
         except FileInUse:
             log.warning(
-                f"Sorry, the cluster configuration file {self.config.cluster_config_file} is already used by a "
-                "different Redis Cluster node. Please make sure that different nodes use different cluster "
-                "configuration files."
+                f"Another running node has locked {self.config.cluster_config_file}. "
+                "Stop that node, or give this one its own dir or cluster-config-file."
             )
         except OSError as error:
             log.warning(f"Can't read the cluster config file: {error}")

@@ -189,7 +189,7 @@ class PrimaryLink(PrimaryLinkControl):
         except (HandshakeError, SnapshotError, LinkBroken) as error:
             self.server.log.warning(str(error))
         except RdbError as error:
-            self.server.log.warning(f"Failed trying to load the MASTER synchronization DB from disk: {error}")
+            self.server.log.warning(f"Cannot load the primary's snapshot: {error}. Check its version and its log.")
             self._retry_s = _RETRY_AFTER_BAD_SNAPSHOT_S
             is_hopeless = error.is_unsupported
             if is_hopeless:

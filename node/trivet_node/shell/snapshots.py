@@ -99,7 +99,7 @@ class Snapshots(SnapshotControl):
 
     def stop_background_save(self) -> None:
         if self._background_save is not None:
-            self.server.log.warning("There is a child saving an .rdb. Killing it!")
+            self.server.log.warning("Stopping the background save. The previous snapshot stays.")
             self._background_save.child.kill()
 
     def start_replica_snapshot(self) -> bool:

@@ -63,9 +63,8 @@ def allow_open_files(config: Config) -> list[str]:
         return []
     asked, config.maxclients = config.maxclients, max(1, possible - _RESERVED_FILES)
     return [
-        f"You requested maxclients of {asked} requiring at least {wanted} max file descriptors.",
-        f"Current maximum open files is {possible}. maxclients has been reduced to {config.maxclients} to compensate "
-        "for low ulimit. If you need higher maxclients increase 'ulimit -n'.",
+        f"maxclients is {config.maxclients} instead of {asked}, because this process may open only {possible} files. "
+        f"Raise 'ulimit -n' to {wanted} to allow them all."
     ]
 
 

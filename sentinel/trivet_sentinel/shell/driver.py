@@ -263,7 +263,7 @@ class SentinelDriver:
             state_file.write(self._host.disk, self._config_file, state_file.render(self._config.lines, sentinel, lines))
         except OSError as error:
             if sentinel.can_save:
-                self._warn(f"WARNING: Sentinel was not able to save the new configuration on disk!!!: {error}")
+                self._warn(f"Cannot save this sentinel's state: {error}. Free or repair its disk.")
                 self._warn(f"This sentinel cannot vote until it can write {self._config.path} again.")
             self._save_failed, sentinel.can_save = True, False
         else:

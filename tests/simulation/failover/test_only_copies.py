@@ -392,7 +392,7 @@ def test_a_restarted_first_primary_that_has_freed_its_backlog_replaces_the_data_
     fill(system, primary)
     replica.kill()
     demand(system, primary, "CONFIG", "SET", "repl-backlog-ttl", 1)
-    system.expect(lambda: logged_at(primary, "Replication backlog freed"), "the end of the backlog")
+    system.expect(lambda: logged_at(primary, "Dropped the backlog"), "the end of the backlog")
     fill(system, primary, "second")
     primary.kill()
     start(system, primary)

@@ -70,7 +70,7 @@ def server_context(settings: TlsSettings) -> ssl.SSLContext:
     if not settings.cert_file:
         raise TlsError("No tls-cert-file configured!")
     if settings.auth_clients != "no" and not (settings.ca_cert_file or settings.ca_cert_dir):
-        raise TlsError("Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-auth-clients is enabled!")
+        raise TlsError("tls-auth-clients needs an authority to trust. Set tls-ca-cert-file, or else tls-ca-cert-dir.")
     context = _context(ssl.PROTOCOL_TLS_SERVER, settings)
     _load_certificate(context, "", settings.cert_file, settings.key_file, settings.key_file_pass)
     context.verify_mode = _CLIENT_CERTIFICATES[settings.auth_clients]
@@ -93,7 +93,7 @@ def bus_context(settings: TlsSettings) -> ssl.SSLContext:
     The bus has no password, so a peer needs a certificate whatever `auth_clients` says.
     """
     if not (settings.ca_cert_file or settings.ca_cert_dir):
-        raise TlsError("Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster is enabled!")
+        raise TlsError("tls-cluster needs an authority to trust. Set tls-ca-cert-file, or else tls-ca-cert-dir.")
     return server_context(attrs.evolve(settings, auth_clients="yes"))
 
 
@@ -124,7 +124,8 @@ def _context(protocol: int, settings: TlsSettings, kind: type[ssl.SSLContext] = 
         with _naming("tls-ciphers", settings.ciphers):
             context.set_ciphers(settings.ciphers)
     if settings.ca_cert_file or settings.ca_cert_dir:
-        with _naming("tls-ca-cert-file or tls-ca-cert-dir", settings.ca_cert_file or settings.ca_cert_dir):
+        option = "tls-ca-cert-file" if settings.ca_cert_file else "tls-ca-cert-dir"
+        with _naming(option, settings.ca_cert_file or settings.ca_cert_dir):
             context.load_verify_locations(settings.ca_cert_file or None, settings.ca_cert_dir or None)
     return context
 

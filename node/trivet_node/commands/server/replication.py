@@ -83,7 +83,7 @@ def _become_primary(server: Server, client: Client) -> None:
     client.order = b""
     require_loaded(server)
     if not synchronous.promote(server) and server.role.is_replica:
-        server.log.notice(f"MASTER MODE enabled (user request from '{_describe(client)}')")
+        server.log.notice(f"This node becomes a primary, because of REPLICAOF NO ONE from '{_describe(client)}'")
         roles.become_primary(server, Cause.REPLICAOF)
         recovery.end(server)
         failover.give_way(server)
@@ -182,7 +182,7 @@ def _replace_primary(server: Server, client: Client, replication_id: bytes, next
         raise CommandError(b"ERR This replica has restarted with older data than its master has.")
     roles.become_primary(server, Cause.FAILOVER)
     synchronous.advance(server)
-    server.log.notice(f"MASTER MODE enabled (failover request from '{_describe(client)}')")
+    server.log.notice(f"This node is a primary now, because its primary '{_describe(client)}' has handed over")
     server.reach(_TOOK_OVER)
 
 

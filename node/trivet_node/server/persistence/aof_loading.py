@@ -207,6 +207,7 @@ class AofLoader:
         command = look_up(self._server.propagated_commands, arguments)
         if command is None:
             name = arguments[0].decode(errors="replace")
+            # Redis' test suite waits for this line (integration/aof).
             raise AofError(f"Unknown command '{name}' reading the append only file {self.name}", is_unsupported=True)
         if not command.accepts(arguments):
             raise self._failure(command, errors.wrong_arity(command.name))

@@ -61,7 +61,8 @@ def _add_to_present(server: Server, loaded: Keyspace, libraries: LibrarySet, mer
         target = keyspace.database(source.index)
         for key, _ in source.table.items():
             if not merges and target.find_raw(key) is not None:
-                return f"RDB has duplicated key '{key.decode(errors='replace')}' in DB {source.index}"
+                name = key.decode(errors="replace")
+                return f"The key '{name}' exists in database {source.index} already. Add MERGE to replace it."
     try:
         server.scripts.libraries.join(libraries, merges)
     except ScriptError as error:

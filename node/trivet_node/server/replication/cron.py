@@ -119,4 +119,6 @@ def _free_unused_backlog(server: Server, now_ms: int) -> None:
     replication.drop_backlog()
     replication.empty_start = None
     aof.record_point(server)
-    server.log.notice(f"Replication backlog freed after {ttl_s} seconds without connected replicas.")
+    server.log.notice(
+        f"Dropped the backlog: no replica for {ttl_s} seconds (repl-backlog-ttl). The next one copies all data."
+    )

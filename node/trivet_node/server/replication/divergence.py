@@ -35,8 +35,9 @@ def command_failed(server: Server, client: Client, arguments: list[bytes], error
         # Errors quote keys and arguments. That of an unknown command begins with its name.
         error = error.partition(", with args" if error.startswith("ERR unknown command") else "'")[0]
     logged = error[4:] if error.startswith("ERR ") else f"-{error}"
+    # Redis' test suite waits for the mark at the start (integration/replication-4).
     server.log.warning(
-        f"== CRITICAL == This replica is sending an error to its master: '{logged}' "
+        f"== CRITICAL == A write of the primary has failed here, so compare their data. The error was '{logged}' "
         f"after processing the command '{name}'",
     )
     backlog = server.replication.backlog

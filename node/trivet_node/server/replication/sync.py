@@ -198,9 +198,9 @@ def _can_resync_partially(server: Server, replica: Replica, replication_id: byte
         return False
     if not history.can_continue(replication_id, next_offset):
         server.log.notice(
-            f"Partial resynchronization not accepted: Replication ID mismatch (Replica asked for "
-            f"'{replication_id.decode(errors='replace')}' and {next_offset}, my replication IDs are "
-            f"'{history.id.decode()}' and '{history.previous_id.decode()}' up to {history.previous_end})",
+            f"A replica needs a full copy, because its history '{replication_id.decode(errors='replace')}' at "
+            f"{next_offset} is not part of this node's: '{history.id.decode()}', and before it "
+            f"'{history.previous_id.decode()}' up to {history.previous_end}.",
         )
         return False
     if replication.backlog is None or not replication.backlog.has(next_offset):
@@ -228,8 +228,7 @@ def _send_backlog(server: Server, replica: Replica, next_offset: int) -> None:
     server.stats.partial_syncs_accepted += 1
     server.search.must_repeat = server.search.catalog.size_bytes != 0
     server.log.notice(
-        f"Partial resynchronization request from {replica.name()} accepted. Sending {len(missing)} bytes of backlog "
-        f"starting from offset {next_offset}.",
+        f"Replica {replica.name()} continues at offset {next_offset}, and gets the {len(missing)} bytes that it lacks."
     )
     server.reach(_CONTINUED)
 
@@ -249,8 +248,8 @@ def _start_full_sync(server: Server, replica: Replica) -> None:
     if count_offsets(server) or replication.has_backlog_without_replica:
         replication.has_backlog_without_replica = False
         server.log.notice(
-            f"Replication backlog created, my new replication IDs are '{replication.history.id.decode()}' and "
-            f"'{replication.history.previous_id.decode()}'",
+            f"This node now keeps a backlog for replicas. Its history is '{replication.history.id.decode()}', "
+            f"and the one before was '{replication.history.previous_id.decode()}'.",
         )
         server.snapshots.history_started()
         save_if_due(server)

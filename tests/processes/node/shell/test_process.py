@@ -186,7 +186,7 @@ def test_a_second_node_with_the_same_nodes_conf_is_refused(tmp_path: Path) -> No
         options = ("--port", str(free_port()), "--bind", HOST, "--cluster-enabled", "yes")
         second = run_node(*options, cwd=node.directory)
         assert second.returncode == 1
-        assert "Sorry, the cluster configuration file nodes.conf is already used by a different Redis" in second.stdout
+        assert "Another running node has locked nodes.conf." in second.stdout
         own_file = ("--cluster-enabled", "yes", "--dir", str(node.directory), "--cluster-config-file", "other.conf")
         with start_trivet_node(tmp_path, *own_file) as third:
             assert third.call("CLUSTER", "MYID") != node.call("CLUSTER", "MYID")

@@ -121,7 +121,7 @@ def test_a_file_that_includes_itself_is_an_error() -> None:
 
 
 def test_a_missing_file_is_named() -> None:
-    assert error_of("include /no") == "Fatal error, can't open config file '/no': No such file or directory"
+    assert error_of("include /no") == "Cannot read the configuration '/no': No such file or directory. Check the path."
 
 
 def test_errors_name_line_and_text() -> None:

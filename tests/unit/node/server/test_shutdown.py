@@ -102,8 +102,8 @@ def test_the_wait_for_a_silent_replica_times_out() -> None:
     assert primary.host.snapshot
     lines = [line for line in primary.host.log_lines if line.startswith("warning: Lagging replica ")]
     assert len(lines) == 1
-    assert lines[0].startswith("warning: Lagging replica r:7000 reported offset ")
-    assert lines[0].endswith(" behind master, lag=3, state=online.")
+    assert lines[0].startswith("warning: Lagging replica r:7000 lacks ")
+    assert lines[0].endswith(" of writes (lag=3, state=online). Promote another one, or restart this node.")
 
 
 def test_shutdown_waits_for_a_replica_that_receives_a_snapshot() -> None:
