@@ -96,12 +96,14 @@ class Report:
                     yield line
             yield ""
         yield from (printable(f"Note: {note}") for note in sorted(self.notes))
-        yield from (printable(f"Error: commands are missing, because {gap}.") for gap in sorted(self.gaps))
+        yield from (printable(f"Error: commands are missing, because {gap.rstrip('.')}.") for gap in sorted(self.gaps))
         if self.commands:
             findings = _counted(self._obstacles, "finding")
             warnings = _counted(len(self._groups) - self._obstacles, "warning")
             ignored = f" Ignored: {_counted(self.ignored, 'case')}." if self.ignored else ""
             yield f"{findings} and {warnings} in {_counted(self.commands, 'command')}.{ignored}"
+        elif self.gaps:
+            yield "Error: nothing was checked."
         else:
             yield "Error: nothing was checked, because no client has worked with the server."
         if self.command_status:

@@ -153,3 +153,12 @@ def test_memory_is_bounded(monkeypatch):
 def test_the_manual_has_each_rule():
     page = (ROOT / "docs/specification/tools.md").read_text()
     assert [rule.name for rule in RULES if f"| `{rule.name}` | {rule.severity} |" not in page] == []
+
+
+def test_a_report_with_a_gap_does_not_say_that_the_server_was_idle():
+    report = Report(gaps={"lint could not watch: WRONGPASS invalid password."})
+    assert list(report.lines()) == [
+        "Error: commands are missing, because lint could not watch: WRONGPASS invalid password.",
+        "Error: nothing was checked.",
+    ]
+    assert list(Report().lines()) == ["Error: nothing was checked, because no client has worked with the server."]
