@@ -133,6 +133,22 @@ def test_a_registered_script_survives_a_node_that_lacks_it(connect, trivet_clust
     assert r.pipeline(transaction=False).evalsha(sha, 1, "b").execute() == [1]
 
 
+class BlockingProvider(redis.CredentialProvider):
+    def get_credentials(self):
+        return "ada", "secret"
+
+
+class AsyncProvider(redis.CredentialProvider):
+    async def get_credentials_async(self):
+        return "ada", "secret"
+
+
+@pytest.mark.parametrize("provider", [BlockingProvider, AsyncProvider])
+def test_a_credential_provider_needs_only_one_of_its_methods(connect, trivet_server, provider):
+    assert connect(trivet_server.url).execute_command("ACL SETUSER", "ada", "on", ">secret", "+@all")
+    assert connect(trivet_server.url, credential_provider=provider()).acl_whoami() == "ada"
+
+
 def test_a_transaction_across_slots_needs_the_option(connect, trivet_cluster):
     r = connect(one_node(trivet_cluster))
     for pipe in (r.pipeline().incr("a").incr("b"), r.pipeline().mset({"a": 1, "b": 1}), r.pipeline().flushdb()):

@@ -2,7 +2,7 @@
 
 import warnings
 import weakref
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, Final
 from urllib.parse import quote, unquote, urlencode
@@ -41,7 +41,7 @@ class Settings:
         query = {name: getattr(value, "value", value) for name, value in arguments.items() if name not in _PLACE}
         objects = {name: query.pop(name) for name in _OBJECTS & query.keys()}
         if (provider := query.pop("credential_provider", None)) is not None:
-            objects["credentials"] = partial(_credentials, provider.get_credentials)
+            objects["credentials"] = partial(_credentials, provider)
         split = str(query.pop("split_transactions", False)).lower()
         if split not in urls.BOOLEANS:
             raise ValueError("split_transactions must be true or false")
@@ -121,6 +121,17 @@ def _place(arguments: Mapping[str, Any]) -> str:
     return f"{scheme}://{hosts.rstrip(',')}/{quote(group or '', safe='')}"
 
 
-def _credentials(provide: Callable[[], tuple[str, ...]]) -> Credentials:
-    *username, password = provide()
+def _credentials(provider: Any) -> Credentials | Awaitable[Credentials]:
+    try:
+        return _with_user(provider.get_credentials())
+    except NotImplementedError:
+        return _async_credentials(provider)
+
+
+async def _async_credentials(provider: Any) -> Credentials:
+    return _with_user(await provider.get_credentials_async())
+
+
+def _with_user(provided: tuple[str, ...]) -> Credentials:
+    *username, password = provided
     return username[0] if username else None, password
