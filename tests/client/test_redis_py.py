@@ -133,6 +133,11 @@ def test_a_registered_script_survives_a_node_that_lacks_it(connect, trivet_clust
     assert r.pipeline(transaction=False).evalsha(sha, 1, "b").execute() == [1]
 
 
+def test_a_registered_script_has_the_encoding_of_its_client(connect, trivet_server):
+    script = connect(trivet_server.url, encoding="latin-1").register_script("return 'é'")
+    assert script.__call__() == "é".encode("latin-1")
+
+
 class BlockingProvider(redis.CredentialProvider):
     def get_credentials(self):
         return "ada", "secret"

@@ -127,7 +127,8 @@ class Redis(redis.asyncio.Redis):
 
     def register_script(self, script: Any) -> Any:
         registered = super().register_script(script)
-        plans.SCRIPTS[registered.sha.encode()] = registered.script
+        pool: Any = self.connection_pool
+        plans.SCRIPTS[registered.sha.encode()] = pool.get_encoder().encode(registered.script)
         return registered
 
     async def scan_iter(  # type: ignore[override, unused-ignore]

@@ -13,7 +13,6 @@ from attrs import define
 from redis.connection import DefaultParser, Encoder  # type: ignore[attr-defined]
 
 from trivet_client import errors
-from trivet_client.arguments import encode_argument
 from trivet_client.core.calls import Call, CallMaker, TransactionCall, full_name
 from trivet_client.core.feeds import SHARD_CHANNEL, Topic
 from trivet_client.errors import ClientError, CrossSlotError, ServerError
@@ -56,7 +55,7 @@ BROADCASTS: Final[dict[bytes, Callable[[list[Reply]], Reply]]] = {
 # The commands that are split by slot, with the number of words for each key.
 _SPLIT: Final = {b"MGET": 1, b"MSET": 2, b"DEL": 1, b"UNLINK": 1, b"EXISTS": 1, b"TOUCH": 1}
 # The scripts of register_script() by their SHA-1. A new primary lacks them, and a pipeline could not load them in time.
-SCRIPTS: Final[dict[bytes, Any]] = {}
+SCRIPTS: Final[dict[bytes, bytes]] = {}
 
 
 class Plan(NamedTuple):
@@ -87,7 +86,7 @@ def plan(maker: CallMaker, words: Words, topology: Topology | None) -> Plan:
             return Plan(maker.calls_to_primaries(tuple(words), topology), BROADCASTS[name_of(words)])
         call = maker.call(tuple(words))
         if len(words) > 2 and words[0] == b"EVALSHA" and (script := SCRIPTS.get(words[1])) is not None:
-            call.script = encode_argument(script)
+            call.script = script
         return Plan((call,))
     except CrossSlotError as error:
         step = _SPLIT.get(words[0].upper())
