@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from trivet_deploy.faults.activities import Patterns
-from trivet_deploy.lint.calls import PLACES, SCRIPTS, Call, shown
+from trivet_deploy.lint.calls import SCRIPTS, Call, shown
 from trivet_deploy.lint.report import Finding, Report
 from trivet_deploy.lint.rules import HOT_TAG, RULES, RULES_BY_NAME, Case, Request, Rule, hashed_part
 from trivet_wire.glob import glob_match
@@ -27,7 +27,6 @@ _SENTINEL_CHANNEL: Final = b"__sentinel__:hello"
 _OPEN_TRANSACTIONS_MAX: Final = 10_000
 # A longer request is judged in parts.
 _CALLS_MAX: Final = 10_000
-_NOTES_MAX: Final = 20
 _HOT_CALLS_MIN: Final = 100
 
 
@@ -118,8 +117,6 @@ class Linter:
 
     def _count(self, call: Call) -> None:
         self.report.commands += call.name not in _IDLE and _SENTINEL_CHANNEL not in call.words[1:2]
-        if call.name not in PLACES and len(self.report.notes) < _NOTES_MAX:
-            self.report.notes.add(f"The keys of {call.title} are unknown, and were not checked.")
         if call.keys:
             self._calls_with_keys += 1
             if has_hash_tag(key := call.keys[0]):

@@ -14,7 +14,7 @@ from typing import Final
 
 import attrs
 
-from trivet_deploy.lint.calls import SCRIPTS, Call, shown
+from trivet_deploy.lint.calls import PLACES, SCRIPTS, Call, shown
 from trivet_wire.slots import key_slot
 
 REFUSED: Final = "refused"
@@ -24,7 +24,10 @@ WARNING: Final = "warning"
 _CLIENT: Final = "trivet_client.redis_py.Redis"
 _SPLIT_BY_SLOT: Final = frozenset([b"mget", b"mset", b"del", b"unlink", b"exists", b"touch"])
 _SENT_TO_ALL: Final = frozenset([b"scan", b"keys", b"dbsize", b"flushdb", b"flushall"])
-_OF_ONE_NODE: Final = frozenset([b"channels", b"numsub", b"numpat", b"shardchannels"])
+_SUBCOMMANDS_OF_ONE_NODE: Final = {
+    b"pubsub": ({b"channels", b"numsub", b"numpat", b"shardchannels"}, "Ask each node, and add up the replies."),
+    b"function": ({b"load", b"delete", b"flush", b"restore"}, f"Send it to each primary, as {_CLIENT} does."),
+}
 _TAG: Final = re.compile(rb"[^{]*\{([^}]+)\}")
 _PART: Final = re.compile(rb"([:/.|{}#=,@ ]+)")
 _GLOB: Final = re.compile(rb"[*?[\\]")
@@ -187,9 +190,16 @@ def _one_shard(request: Request) -> Iterator[Case]:
             words = [b"match", *call.words[1:]] if call.name == b"keys" else call.words[2:]
             patterns = [value for word, value in pairwise(words) if word.lower() == b"match"][:1]
             yield Case(call.title, patterns, " ".join([call.title, *map(shown, patterns)]), remedy)
-        elif call.name == b"pubsub" and b"".join(call.words[1:2]).lower() in _OF_ONE_NODE:
-            title = f"PUBSUB {call.words[1].upper().decode()}"
-            yield Case(title, (), title, "Ask each node, and add up the replies.")
+        elif call.name in (b"wait", b"waitaof"):
+            yield Case(call.title, (), call.title, "Use synchronous replication, or wait() of a Trivet pipeline.")
+        elif (row := _SUBCOMMANDS_OF_ONE_NODE.get(call.name)) and b"".join(call.words[1:2]).lower() in row[0]:
+            title = b" ".join(call.words[:2]).upper().decode()
+            yield Case(title, (), title, row[1])
+
+
+def _unknown_command(request: Request) -> Iterator[Case]:
+    remedy = "Check that its keys share a slot, and accept it with --ignore."
+    return (Case(call.title, (), call.title, remedy) for call in request.all_calls if call.name not in PLACES)
 
 
 def _keyspace_notifications(request: Request) -> Iterator[Case]:
@@ -217,6 +227,7 @@ RULES: Final = (
     Rule("sort-pattern", REFUSED, "a pattern of SORT can name keys in other slots", _sort_pattern),
     Rule("one-shard", PARTIAL, "the command sees only the node that gets it", _one_shard),
     Rule("keyspace-notifications", PARTIAL, "a node notifies only of its own keys", _keyspace_notifications),
+    Rule("unknown-command", "unchecked", "lint does not know which arguments are keys", _unknown_command),
     Rule("same-slot-by-chance", WARNING, "the keys share a slot, but no hash tag", _same_slot_by_chance),
     HOT_TAG,
 )

@@ -37,6 +37,10 @@ def found(story, *ignored):
     [
         ("MULTI; @other GET b; SET a 1; EXEC; GET b", ""),
         ("WATCH a; GET b; MULTI; SET a 1; EXEC", ""),
+        ("FUNCTION LOAD text; FCALL f 1 a", "one-shard"),
+        ("FUNCTION LIST; SCRIPT LOAD text", ""),
+        ("SET a 1; WAIT 1 0", "one-shard"),
+        ("TS.MADD a 1 1 b 1 1", "unknown-command"),
         ("WATCH a; @other UNWATCH; MULTI; SET b 1; EXEC", "cross-slot-transaction"),
         ("WATCH a; MULTI; UNWATCH; SET b 1; EXEC", "cross-slot-transaction"),
         ("WATCH a; WATCH b", "cross-slot-transaction"),
@@ -49,7 +53,7 @@ def found(story, *ignored):
         ("EVAL s 3 a b", ""),
         ("MSETEX 2 a 1 b 1", "cross-slot-command"),
         ("SCRIPT LOAD '#!lua flags=no-cluster\nreturn 1'", "no-cluster-flag"),
-        ("FUNCTION LOAD \"#!lua name=l\nf{flags={'no-cluster'}}\"", "no-cluster-flag"),
+        ("FUNCTION LOAD \"#!lua name=l\nf{flags={'no-cluster'}}\"", "no-cluster-flag one-shard"),
         ("EVAL 'return 1 -- flags=no-cluster' 0", ""),
         *((each, "one-shard") for each in ("SCAN 0", "KEYS *", "FLUSHDB", "PUBSUB NUMSUB x", "EVAL s 0; @lua DBSIZE")),
         ("HSCAN a 0; PUBSUB SHARDNUMSUB a; SUBSCRIBE a b; PSUBSCRIBE __keys", ""),
@@ -119,7 +123,7 @@ def test_health_checks_and_sentinels_are_no_traffic():
 
 
 def test_what_cannot_be_judged_is_said():
-    assert "TS.MADD" in lint("TS.MADD a 1 1 b 1 1").notes.pop()
+    assert [lint("TS.MADD a 1 1 b 1 1", *each).status for each in ([], ["unknown-command"])] == ["findings", "ok"]
     assert "Unix socket" in lint("@unix:/tmp/s MULTI; @unix:/tmp/s EXEC").notes.pop()
     assert lint("GET a; @lua GET b").status == "unknown"
 
