@@ -18,6 +18,7 @@ from redis.retry import Retry
 from tests.support.tools import install_apart
 from trivet_client import ClusterUnavailable, ConnectionLost, redis_py
 from trivet_client.redis_py import asyncio as async_redis_py
+from trivet_client.redis_py import plans
 
 pytestmark = pytest.mark.long
 
@@ -345,7 +346,8 @@ def test_a_child_process_and_a_pool_of_redis_py(trivet_cluster):
     os.waitpid(pid, 0)
     # rq hands its client to another process in this way.
     kind, host = pickle.loads(pickle.dumps((r.connection_pool.connection_class, r.get_connection_kwargs()["host"])))
-    plain = redis.Redis(connection_pool=redis.BlockingConnectionPool(connection_class=kind, host=host, port=node.port))
+    pool = redis.BlockingConnectionPool(connection_class=kind, host=host, port=node.port, ssl=False)
+    plain = redis.Redis(connection_pool=pool)
     assert r.mget(KEYS) == plain.mget(KEYS) == [b"2", b"2", b"3"]
 
 
@@ -357,3 +359,41 @@ def test_the_oldest_redis_py():
     command = [sys.executable, "-c", code, "-q", "--up-to", "long", __file__]
     done = subprocess.run(command, env=os.environ | {"PYTHONPATH": path}, capture_output=True, text=True, check=False)
     assert (done.returncode, " passed" in done.stdout) == (0, True), done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("form", [(redis, redis_py), (redis.asyncio, async_redis_py)], ids=["blocking", "asyncio"])
+def test_a_pool_of_redis_py_cannot_drop_tls_silently(form):
+    theirs, ours = form
+    url = "rediss://:secret@127.0.0.1:1"
+    with pytest.raises(TypeError, match="ssl=True"):
+        theirs.ConnectionPool.from_url(url, connection_class=ours.Connection).make_connection()
+    connection = theirs.ConnectionPool.from_url(url, connection_class=ours.Connection, ssl=True).make_connection()
+    assert connection._conversation._settings.options.tls is not None
+
+
+def test_a_password_that_is_no_text_is_refused():
+    with pytest.raises(ValueError, match="utf-8"):
+        redis_py.Redis(password=b"\xff\xfe")
+
+
+def test_a_script_is_forgotten_with_its_object():
+    sha = redis_py.Redis().register_script("return 'forgotten'").sha.encode()
+    assert sha not in plans.SCRIPTS
+
+
+def test_scan_iter_reads_the_selected_database(trivet_server, connect):
+    r = connect(trivet_server.url)
+    r.set("in0", 1)
+    r.select(1)
+    r.set("in1", 1)
+    assert list(r.scan_iter()) == r.keys() == [b"in1"]
+
+
+def test_a_split_transaction_is_not_called_discarded_if_a_part_has_run(trivet_cluster, connect):
+    r = connect(trivet_cluster.url, split_transactions=True)
+    pipeline = r.pipeline()
+    pipeline.incr("a")
+    pipeline.execute_command("INCRBY", "b")
+    with pytest.raises(redis.ResponseError, match="other parts have run") as caught:
+        pipeline.execute()
+    assert (isinstance(caught.value, redis.exceptions.ExecAbortError), r.get("a")) == (False, b"1")

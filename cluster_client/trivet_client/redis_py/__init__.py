@@ -23,12 +23,15 @@ __all__ = ["Redis", "ConnectionPool", "Connection"]
 
 
 class Connection(redis.Connection):
-    """The `connection_class` for any pool of redis-py. It takes the arguments of `Redis`.
+    """The `connection_class` for any pool of redis-py. It takes the arguments of `Redis`, and needs `ssl=True` or
+    `ssl=False`, because the pools of redis-py do not tell another class that their URL asks for TLS.
 
     It has no socket. All connections with equal arguments send through one client, which closes after the last of them.
     """
 
     def __init__(self, **arguments: Any) -> None:
+        if "ssl" not in arguments:
+            raise TypeError("a pool of redis-py drops the TLS of rediss:// for this class: pass ssl=True or ssl=False")
         ours, theirs = divide(arguments)
         super().__init__(**theirs)  # type: ignore[no-untyped-call, unused-ignore]
         self._conversation = Conversation(settings_of(ours | {"protocol": int(self.protocol)}), BaseClient)
@@ -81,6 +84,7 @@ class ConnectionPool(redis.ConnectionPool):
         if connection_class is redis.SSLConnection:
             connection_class, arguments["ssl"] = Connection, True
         check_class(connection_class, Connection)
+        arguments.setdefault("ssl", False)
         # A wrong argument raises its error now, and not at the first command.
         self._sample = connection_class(**arguments)
         # Calls wait during a failover, so the limit of redis-py would soon refuse them.
@@ -127,9 +131,10 @@ class Redis(redis.Redis):
         return parse(_Answer(found[1].outcome, sample.encoder), words[0], **options)
 
     def register_script(self, script: Any) -> Any:
-        registered = super().register_script(script)
+        registered: Any = super().register_script(script)
         pool: Any = self.connection_pool
-        plans.SCRIPTS[registered.sha.encode()] = pool.get_encoder().encode(registered.script)
+        registered.encoded = pool.get_encoder().encode(registered.script)
+        plans.SCRIPTS.setdefault(registered.sha.encode(), registered)
         return registered
 
     def scan_iter(  # type: ignore[override, unused-ignore]
@@ -138,8 +143,11 @@ class Redis(redis.Redis):
         """Iterate over the keys of all shards. It misses none in a failover or resharding, but one can come twice."""
         pool: Any = self.connection_pool
         encoder = pool.get_encoder()
-        connection: Any = self.connection or pool.connection_class(**pool.connection_kwargs)
+        # After SELECT, only a connection of the pool knows the database.
+        connection: Any = self.connection or pool.get_connection()
         client = _run(connection._conversation.connect())
+        if connection is not self.connection:
+            pool.release(connection)
         try:
             for key in client.scan_iter(None if match is None else encoder.encode(match), count, _type):
                 yield key if "NEVER_DECODE" in options else encoder.decode(key)

@@ -7,6 +7,7 @@ from itertools import chain
 from operator import itemgetter
 from types import MethodType
 from typing import Any, ClassVar, Final, NamedTuple
+from weakref import WeakValueDictionary
 
 import redis
 from attrs import define
@@ -55,7 +56,7 @@ BROADCASTS: Final[dict[bytes, Callable[[list[Reply]], Reply]]] = {
 # The commands that are split by slot, with the number of words for each key.
 _SPLIT: Final = {b"MGET": 1, b"MSET": 2, b"DEL": 1, b"UNLINK": 1, b"EXISTS": 1, b"TOUCH": 1}
 # The scripts of register_script() by their SHA-1. A new primary lacks them, and a pipeline could not load them in time.
-SCRIPTS: Final[dict[bytes, bytes]] = {}
+SCRIPTS: Final[WeakValueDictionary[bytes, Any]] = WeakValueDictionary()
 
 
 class Plan(NamedTuple):
@@ -86,7 +87,7 @@ def plan(maker: CallMaker, words: Words, topology: Topology | None) -> Plan:
             return Plan(maker.calls_to_primaries(tuple(words), topology), BROADCASTS[name_of(words)])
         call = maker.call(tuple(words))
         if len(words) > 2 and words[0] == b"EVALSHA" and (script := SCRIPTS.get(words[1])) is not None:
-            call.script = script
+            call.script = script.encoded
         return Plan((call,))
     except CrossSlotError as error:
         step = _SPLIT.get(words[0].upper())
@@ -132,6 +133,9 @@ class Part(TransactionCall):
         return super().reply_from(replies)
 
     def share_outcome(self) -> None:
+        """Give each call its reply, after at least one part has run. EXECABORT would then invite a repetition."""
+        if isinstance(self.outcome, Exception) and str(self.outcome).startswith("EXECABORT"):
+            self.outcome = ErrorReply("ERR this slot has refused its part of the transaction, but other parts have run")
         for index, call in enumerate(self.calls):
             call.outcome = self.outcome[index] if isinstance(self.outcome, list) else self.outcome
 

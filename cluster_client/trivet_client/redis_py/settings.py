@@ -39,6 +39,8 @@ class Settings:
         # The client of each form, for as long as a connection uses it.
         self.clients: weakref.WeakValueDictionary[type, Any] = weakref.WeakValueDictionary()
         query = {name: getattr(value, "value", value) for name, value in arguments.items() if name not in _PLACE}
+        # The URL would replace the bytes of a password that are no UTF-8. This raises ValueError instead.
+        query |= {name: value.decode() for name, value in query.items() if isinstance(value, bytes)}
         objects = {name: query.pop(name) for name in _OBJECTS & query.keys()}
         if (provider := query.pop("credential_provider", None)) is not None:
             objects["credentials"] = partial(_credentials, provider)
