@@ -13,6 +13,7 @@ import pytest
 import redis
 import redis.asyncio
 from redis.backoff import NoBackoff
+from redis.connection import parse_url
 from redis.retry import Retry
 
 from tests.support.tools import install_apart
@@ -365,9 +366,11 @@ def test_the_oldest_redis_py():
 def test_a_pool_of_redis_py_cannot_drop_tls_silently(form):
     theirs, ours = form
     url = "rediss://:secret@127.0.0.1:1"
+    # This is what the from_url of redis-py does. Only its asyncio form of 6.2 keeps the URL's class instead.
+    arguments = parse_url(url) | {"connection_class": ours.Connection}
     with pytest.raises(TypeError, match="ssl=True"):
-        theirs.ConnectionPool.from_url(url, connection_class=ours.Connection).make_connection()
-    connection = theirs.ConnectionPool.from_url(url, connection_class=ours.Connection, ssl=True).make_connection()
+        theirs.ConnectionPool(**arguments).make_connection()
+    connection = theirs.ConnectionPool(**arguments, ssl=True).make_connection()
     assert connection._conversation._settings.options.tls is not None
 
 
@@ -394,6 +397,5 @@ def test_a_split_transaction_is_not_called_discarded_if_a_part_has_run(trivet_cl
     pipeline = r.pipeline()
     pipeline.incr("a")
     pipeline.execute_command("INCRBY", "b")
-    with pytest.raises(redis.ResponseError, match="other parts have run") as caught:
-        pipeline.execute()
-    assert (isinstance(caught.value, redis.exceptions.ExecAbortError), r.get("a")) == (False, b"1")
+    count, error = pipeline.execute(raise_on_error=False)
+    assert (count, type(error), "other parts have run" in str(error)) == (1, redis.ResponseError, True)

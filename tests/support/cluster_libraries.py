@@ -18,6 +18,7 @@ import limits.aio.storage
 import limits.aio.strategies
 import pottery
 from django.core.cache import caches
+
 from trivet_client.redis_py import ConnectionPool, Redis
 from trivet_client.redis_py import asyncio as on_asyncio
 
