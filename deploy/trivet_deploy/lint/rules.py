@@ -93,7 +93,8 @@ def _tag_advice(keys: Sequence[bytes]) -> str:
         at = parts.index(tag) if candidates else 0
         marked = [b"{%s}" % tag] if candidates else [b"{%s}:" % tag, parts[0]]
         tagged.append(shown(b"".join([*parts[:at], *marked, *parts[at + 1 :]])))
-    return f"Give the keys one hash tag, as in {' and '.join(tagged)}."
+    price = "" if re.search(rb"\d", tag) else ", although that puts all such keys on one shard"
+    return f"Give the keys one hash tag, as in {' and '.join(tagged)}{price}."
 
 
 def _whole(request: Request, advice: str = "") -> Case:

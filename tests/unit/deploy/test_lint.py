@@ -90,6 +90,11 @@ def test_the_remedy_names_the_client_only_if_that_helps(story, names_client):
     assert ("trivet_client.redis_py.Redis" in lint(story).findings[0].remedy) == names_client
 
 
+@pytest.mark.parametrize(("story", "is_one_shard"), [("MGET post:1:a post:2:a", True), ("MGET post:1:a user:1", False)])
+def test_the_remedy_says_if_its_tag_would_not_spread_the_keys(story, is_one_shard):
+    assert ("on one shard" in lint(story).findings[0].remedy) == is_one_shard
+
+
 def test_a_database_that_was_chosen_before_monitor_began():
     linter = Linter(Report())
     linter.feed(parse_call(line([b"GET", b"a"], database=3)))
