@@ -169,6 +169,8 @@ def use_client(folder):
 def test_the_client_alone_is_small_and_needs_no_compiler(folder, source):
     (command,) = examples("docs/install.md", "sh", "The client alone")
     shutil.copytree(source, folder.parent / "trivet")
+    # Other tests have installed from the same source.
+    run(folder.parent / "trivet", "git", "clean", "-fdxq")
     # --compile counts the bytecode, too.
     install(folder, "--only-binary=:all:", "--compile", *command.removeprefix("pip install").split())
     assert run(folder.parent / "trivet", "git", "status", "--porcelain", "--ignored") == ""

@@ -89,7 +89,7 @@ def test_each_command_has_help_or_says_what_to_use(capsys):
     assert run_here("--help") == run_here("--version") == 0
     names = set(trivet.list_commands(None))
     working = {name for name in names if run_here(name, "--help") == 0}
-    assert working == {"run", "fault", "status", "kill", "pause", "resume", "restart"} | {
+    assert working == {"run", "lint", "fault", "status", "kill", "pause", "resume", "restart"} | {
         "cluster",
         "form",
         "top",
@@ -101,6 +101,12 @@ def test_each_command_has_help_or_says_what_to_use(capsys):
     assert {
         re.fullmatch(r"Error: `trivet (\w+)` needs .* On Windows, use .*", each)[1] for each in lines
     } == names - working
+
+
+def test_lint_watches_a_command():
+    code = "import os, redis; redis.Redis.from_url(os.environ['REDIS_URL']).mget('a', 'b')"
+    done = subprocess.run([*TRIVET, "lint", "--", sys.executable, "-c", code], capture_output=True, check=False)
+    assert (done.returncode, b"cross-slot-command: MGET" in done.stdout) == (1, True), done
 
 
 def test_a_key_that_the_code_page_of_a_pipe_lacks_is_escaped(store):

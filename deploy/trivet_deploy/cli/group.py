@@ -32,7 +32,7 @@ _TASKS: dict[str, list[tuple[str, str | None, str]]] = {
     ],
     "Test your application": [
         ("run", "run:run", "Run a command with servers that last only as long as it does."),
-        ("lint", "lint:lint", "List what a cluster would refuse in the traffic of an application."),
+        ("lint", "lint:lint", "List what a cluster would refuse in an application."),
         ("fault", "fault:fault", "Cause and heal faults inside `trivet run --faults`."),
         ("drill", "drill:drill", "Break servers on purpose, and see what an application notices."),
     ],

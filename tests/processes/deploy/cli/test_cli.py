@@ -37,7 +37,7 @@ def test_help_groups_the_commands_by_task_and_begins_with_the_demo() -> None:
     sections = re.findall(r"(?m)^(\w.*):\n((?:  \w.*\n)+)", run("--help").stdout)
     tasks = {task: re.findall(r"(?m)^  (\w+)", lines) for task, lines in sections}
     assert next(iter(tasks.values()))[:2] == ["demo", "up"]
-    assert tasks["Test your application"] == ["run", "fault", "drill"]
+    assert tasks["Test your application"] == ["run", "lint", "fault", "drill"]
 
 
 def test_an_unknown_command_is_an_error() -> None:

@@ -45,6 +45,8 @@ NAMING = {"form", "backup", "restore", "hotkeys", "rdb"} | {
 }
 # These start their own servers, or reach none. `fault` reaches only those at $TRIVET_FAULTS_URL.
 OTHERS = {"node", "sentinel", "proxy", "run", "demo", "drill", "simulate", "bench", "list", "configure", "aof", "fault"}
+# This one does either.
+OTHERS |= {"lint"}
 LENDING = "import json, os, sys; print(json.dumps(dict(os.environ)), flush=True); sys.stdin.read()"
 
 
