@@ -75,6 +75,8 @@ def test_wrong_arguments_are_refused_as_redis_does(pair: Pair, container: str, r
     if container == "command":
         # The first two get the whole table. Redis 7.0 demands one more argument for GETKEYS.
         lines = [line for line in lines[2:] if "getkeys" not in line.lower() or len(line.split()) != 3]
+    # Redis accepts a user without a name, which its files cannot hold. See docs/compatibility.md.
+    lines = [line for line in lines if line != "acl setuser '' ''"]
     ours, real = (converse(server, lines, resp3) for server in pair)
     for line, one, other in zip(lines, ours, real, strict=False):
         assert one == other, line

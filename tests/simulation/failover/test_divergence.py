@@ -16,7 +16,7 @@ def diverged_system(simulate, shape):
     primary.lines.append("rename-command APPEND NEWER")
     system.form()
     system.ask(primary, "NEWER", KEY, "x")
-    run_until_logged(system, replica, "This replica is sending an error")
+    run_until_logged(system, replica, "A write of the primary has failed here")
     assert has_diverged(system, replica)
     return system
 
