@@ -2,7 +2,6 @@
 
 import re
 import socket
-import subprocess
 from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager, suppress
 from typing import Final
@@ -11,8 +10,8 @@ import psutil
 import trio
 
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.servers.control import ask_docker
 
-_TIMEOUT_S: Final = 60.0
 _ADDRESS: Final = re.compile(r"[\w.-]+:\d+(?![\w@])")
 _INTERFACE: Final = '{{index .Options "com.docker.network.bridge.name"}}'
 
@@ -22,7 +21,7 @@ def bridge_address() -> str:
 
     Raises LocalServerError.
     """
-    interface = _docker("network", "inspect", "bridge", "--format", _INTERFACE).strip()
+    interface = ask_docker("network", "inspect", "bridge", "--format", _INTERFACE).strip()
     for each in psutil.net_if_addrs().get(interface, ()):
         if each.family == socket.AF_INET:
             return str(each.address)
@@ -49,7 +48,7 @@ async def containers_ended(values: Collection[str]) -> AsyncIterator[None]:
 
 def _running() -> set[str] | None:
     with suppress(LocalServerError):
-        return set(_docker("ps", "--quiet").split())
+        return set(ask_docker("ps", "--quiet").split())
     return None
 
 
@@ -57,18 +56,6 @@ def _kill_new(earlier: set[str] | None, addresses: set[str]) -> None:
     for container in () if earlier is None else (_running() or set()) - earlier:
         # It may have ended meanwhile.
         with suppress(LocalServerError):
-            found = _docker("inspect", "--format", "{{range .Config.Env}}{{println .}}{{end}}", container)
+            found = ask_docker("inspect", "--format", "{{range .Config.Env}}{{println .}}{{end}}", container)
             if addresses.intersection(_ADDRESS.findall(found)):
-                _docker("kill", container)
-
-
-def _docker(*arguments: str) -> str:
-    try:
-        done = subprocess.run(
-            ["docker", *arguments], capture_output=True, text=True, errors="replace", check=False, timeout=_TIMEOUT_S
-        )
-    except (OSError, subprocess.TimeoutExpired) as error:
-        raise LocalServerError(f"cannot run docker: {error}") from error
-    if done.returncode:
-        raise LocalServerError(f"docker {arguments[0]} has failed: {done.stderr.strip()}")
-    return done.stdout
+                ask_docker("kill", container)

@@ -25,7 +25,7 @@ async def test_a_new_container_is_killed_if_any_variable_has_an_address(monkeypa
             running.remove(arguments[0])
         return "\n".join(running) if verb == "ps" else f"PATH=/bin\n{variable}\n"
 
-    monkeypatch.setattr(containers, "_docker", docker)
+    monkeypatch.setattr(containers, "ask_docker", docker)
     async with containers.containers_ended(["redis://ada:1234@172.17.0.1:4100", "172.17.0.1:4101,172.17.0.1:4102"]):
         running.append("new")
     assert running == ["earlier"] + ["new"] * (not is_killed)
