@@ -161,3 +161,29 @@ def test_the_target_keeps_its_writes_if_the_source_is_replaced_by_force_in_the_e
     system.wait_until_whole()
     (owner,) = [node for node in system.nodes if node.claims(slot)]
     assert system.call(owner, "GET", key) == (b"new" if is_acknowledged else b"moved")
+
+
+@pytest.mark.parametrize("source_stays", [False, True], ids=["source replaced", "source stays"])
+def test_a_successor_that_was_down_during_a_move_key_by_key_takes_the_slot(simulate, source_stays):
+    """The target has the greatest epoch, so its claim brings no new one. Only the source's shard has heard it."""
+    system = simulate(Deployment(shards=2, mode="async"))
+    (source, heir), (target, replica) = system.shards
+    system.call(target, "CLUSTER", "BUMPEPOCH")
+    system.world.run(500)
+    slot, epoch = source.state.myself.slots.bit_length() - 1, target.state.myself.config_epoch
+    replica.kill()
+    demand(system, target, "CLUSTER", "SETSLOT", slot, "IMPORTING", source.state.myself.id)
+    for node in (target, source):
+        demand(system, node, "CLUSTER", "SETSLOT", slot, "NODE", target.state.myself.id)
+    system.world.run(500)
+    assert target.state.myself.config_epoch == epoch
+    target.kill()
+    if not source_stays:
+        source.kill()
+        system.expect(lambda: heir.is_primary, "the failover of the source")
+        source.start()
+    replica.start()
+    system.world.run(3000)
+    demand(system, replica, "CLUSTER", "FAILOVER", "TAKEOVER")
+    system.wait_until_whole(without=frozenset([target]))
+    assert replica.claims(slot)

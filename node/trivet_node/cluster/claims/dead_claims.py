@@ -13,6 +13,7 @@ from trivet_node.cluster import slot_ledger
 from trivet_node.cluster.epochs import EpochCause, may_take_epoch, take_epoch
 from trivet_node.cluster.messages import NodeRecord
 from trivet_node.cluster.nodes import ClusterNode, same_shard
+from trivet_node.cluster.slots import ALL_SLOTS
 from trivet_node.cluster.state import ClusterState
 
 
@@ -57,9 +58,11 @@ def disown_replaced(state: ClusterState, successor: ClusterNode) -> list[Cluster
 def expected_slots(state: ClusterState, owner: ClusterNode) -> int:
     """Return the slots for which this node believes an UPDATE about `owner` that brings no new epoch.
 
-    A target may claim a slot that moves key by key without a new epoch.
+    A target may claim a slot that moves key by key without a new epoch. If this node has replaced the target, it sees
+    such a slot as unclaimed, or without any owner once the source has become a replica.
     """
-    slots = state.table.unclaimed & ~owner.slots if owner.id == state.predecessor_id else 0
+    claimed = state.table.assigned & ~state.table.unclaimed
+    slots = ALL_SLOTS & ~claimed & ~owner.slots if owner.id == state.predecessor_id else 0
     for slot, target in state.table.migrating.items() if state.myself.is_primary() else ():
         if same_shard(target, owner):
             slots |= 1 << slot
