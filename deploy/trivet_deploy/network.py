@@ -24,15 +24,15 @@ _reservations: dict[int, socket.socket] = {}
 def can_listen(port: int, host: str = LOOPBACK) -> bool:
     """Return whether a server could listen on `port` now, without taking the connections of another one."""
     # Only Linux refuses one address while a server listens on all addresses. macOS and Windows refuse just the same
-    # address again. On Windows, SO_REUSEADDR would allow even that.
-    for address in (host,) if _IS_LINUX else (host, "", "::"):
+    # address again. On Windows, SO_REUSEADDR would allow even that. A client of localhost may try ::1 first.
+    for address in (host, "::1") if _IS_LINUX else (host, "::1", "", "::"):
         try:
-            with socket.socket(socket.AF_INET6 if address == "::" else socket.AF_INET) as probe:
+            with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not IS_WINDOWS)
                 probe.bind((address, port))
         except OSError as error:
             # The system may have no IPv6.
-            if address != "::" or error.errno == errno.EADDRINUSE:
+            if ":" not in address or error.errno == errno.EADDRINUSE:
                 return False
     return True
 

@@ -1,11 +1,14 @@
-"""The checks of a port beside a server that listens on all addresses, with the rules of BSD and macOS."""
+"""The checks of a port beside a server that listens on all addresses or on ::1, also with the rules of macOS."""
 
+import socket
 import subprocess
 import sys
 
 import pytest
 
 from tests.support.without_linux import WITHOUT_LINUX
+from trivet_deploy.network import can_listen, free_port
+from trivet_deploy.testing.addresses import redirection
 
 # With SO_REUSEADDR, BSD refuses only the very address that another socket has. Nothing connects to the listener.
 SCRIPT = """
@@ -41,7 +44,7 @@ for _ in range(2):
 
 @pytest.mark.long
 @pytest.mark.unix("imitates macOS")
-@pytest.mark.parametrize("host", ["0.0.0.0", "::"])
+@pytest.mark.parametrize("host", ["0.0.0.0", "::", "::1"])
 def test_a_port_is_taken_while_a_server_listens_on_all_addresses(monkeypatch, host):
     for name, value in WITHOUT_LINUX.items():
         monkeypatch.setenv(name, value)
@@ -49,3 +52,15 @@ def test_a_port_is_taken_while_a_server_listens_on_all_addresses(monkeypatch, ho
     if "Address family not supported" in done.stderr:
         pytest.skip("needs IPv6")
     assert done.stdout.splitlines() == ["False False False", "True True True"], done.stderr
+
+
+@pytest.mark.parametrize("host", ["::1", "::"])
+def test_a_port_is_taken_while_localhost_leads_to_a_server_by_ipv6(host):
+    port = free_port()
+    try:
+        other = socket.create_server((host, port), family=socket.AF_INET6)
+    except OSError:
+        pytest.skip("needs IPv6")
+    with other:
+        assert (can_listen(port), redirection._may_listen("localhost", port)) == (False, True)
+    assert (can_listen(port), redirection._may_listen("localhost", port)) == (True, False)

@@ -238,12 +238,12 @@ def _may_listen(host: str, port: int) -> bool:
     if host != "localhost":
         return True
     # can_listen() of network.py explains what differs between the systems.
-    for address in (_LOOPBACK,) if _IS_LINUX else (_LOOPBACK, "", "::"):
+    for address in (_LOOPBACK, "::1") if _IS_LINUX else (_LOOPBACK, "::1", "", "::"):
         try:
-            with contextlib.closing(_socket.socket(socket.AF_INET6 if address == "::" else socket.AF_INET)) as probe:
+            with contextlib.closing(_socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)) as probe:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not _IS_WINDOWS)
                 probe.bind((address, port))
         except OSError as error:
-            if address != "::" or error.errno == errno.EADDRINUSE:
+            if ":" not in address or error.errno == errno.EADDRINUSE:
                 return True
     return False
