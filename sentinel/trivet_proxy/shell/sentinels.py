@@ -1,6 +1,5 @@
 """Asks each sentinel for the primary: regularly, and at once when the sentinel announces a promotion."""
 
-import re
 import ssl
 from collections.abc import Callable
 from typing import Final
@@ -32,8 +31,6 @@ _REFUSALS: Final = {
     "NOPERM": "no_permission",
     "ERR No such master": "unknown_name",
 }
-# Sentinels name a shard after its cluster, and its ID or its first slot.
-_SHARD_NAME: Final = re.compile(r"(.+)-(?:[0-9a-f]{8}|\d+)")
 
 
 class SentinelWatcher:
@@ -83,8 +80,8 @@ class SentinelWatcher:
     async def _watch(self) -> None:
         async with await self._connect() as asking, await self._connect() as listening:
             questions, events = await self._log_in(asking), await self._log_in(listening)
-            if self._choice.address is None:
-                await self._refuse_cluster(questions)
+            if self._choice.address is None and self._status == "unknown_name":
+                await self._refuse_name_of_cluster(questions)
             async with self._host.open_nursery() as nursery:
                 nursery.start_soon(self._listen, events)
                 while True:
@@ -108,23 +105,22 @@ class SentinelWatcher:
                 checked(await connection.call("AUTH", *words))
         return connection
 
-    async def _refuse_cluster(self, connection: Connection) -> None:
-        """Raise ConfigError if `primary-name` is that of a cluster or of a shard, which has only some of the keys."""
-        name = self._config.primary_name
-        shard = _SHARD_NAME.fullmatch(name)
-        # The user may lack the right to INFO, so a name that gives no cause for doubt is not checked.
-        if not shard and self._status != "unknown_name":
-            return
+    async def _refuse_name_of_cluster(self, connection: Connection) -> None:
+        """Only INFO tells the names of whole clusters. If the user may not send it, the name stays unknown."""
         with self._host.fail_after(_TIMEOUT_S):
             info = await connection.call("INFO", "sentinel")
-        clusters = info_fields(info).get("sentinel_clusters", "").split(",") if isinstance(info, bytes) else []
-        for cluster in filter(None, clusters):
-            if cluster == name or (shard and cluster == shard[1]):
-                raise ConfigError(
-                    f"primary-name {name} belongs to the cluster {cluster}, but the proxy serves only a single "
-                    "primary. Connect to the cluster with a cluster client, such as trivet_client.ClusterClient. For "
-                    "Celery or rq, start servers without a cluster: trivet up --no-cluster --proxy --sync"
-                )
+        clusters = info_fields(info).get("sentinel_clusters") if isinstance(info, bytes) else None
+        if clusters and self._config.primary_name in clusters.split(","):
+            self._refuse_cluster()
+
+    def _refuse_cluster(self) -> None:
+        """Raise ConfigError, because a shard has only some of the keys. A proxy that has had a primary goes on."""
+        if self._choice.address is None:
+            raise ConfigError(
+                f"primary-name {self._config.primary_name} belongs to a cluster, but the proxy serves only a single "
+                "primary. Connect to the cluster with a cluster client, such as trivet_client.ClusterClient. For "
+                "Celery or rq, start servers without a cluster: trivet up --no-cluster --proxy --sync"
+            )
 
     async def _listen(self, connection: Connection) -> None:
         """An event has no epoch, so it only causes a question. If SUBSCRIBE is refused, polling remains."""
@@ -148,6 +144,8 @@ class SentinelWatcher:
             primary = Address(named[0].decode(), int(named[1]))
         except (LookupError, TypeError, ValueError, AttributeError) as error:
             raise ErrorReply("its reply is not that of a sentinel") from error
+        if b"cluster-enabled" in as_dict(fields):
+            self._refuse_cluster()
         if self._status != OK:
             self._status = OK
             self._host.log("notice", f"Sentinel {self._address} answers again")

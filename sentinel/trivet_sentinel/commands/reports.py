@@ -1,7 +1,8 @@
 """The fields of SENTINEL MASTERS, REPLICAS and SENTINELS.
 
 The fields are those of Redis, in the same order, because programs read them. Times are milliseconds ago. While a group
-waits for its primary, three fields of Trivet follow. A replica that has missed writes has one more.
+waits for its primary, three fields of Trivet follow. A primary in cluster mode has one more, by which a proxy refuses
+it, and so has a replica that has missed writes.
 """
 
 from collections.abc import Iterable
@@ -48,6 +49,8 @@ def primary_fields(sentinel: Sentinel, group: Group, address: Address) -> Fields
         fields["notification-script"] = group.settings.notification_script
     if group.settings.client_reconfig_script:
         fields["client-reconfig-script"] = group.settings.client_reconfig_script
+    if group.cluster or "\ncluster_enabled:1" in primary.info_text:
+        fields["cluster-enabled"] = 1
     if group.wait is not None:
         fields["waits-for"], fields["wait-reason"], fields["wait-command"] = group.wait
     return fields

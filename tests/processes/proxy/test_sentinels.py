@@ -3,6 +3,7 @@
 import contextlib
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -75,21 +76,57 @@ def test_a_proxy_of_0_5_has_lost_no_sentinel():
     assert lost_sentinels({"proxy_version": "0.5.0", "primary_address": f"{HOST}:1", "held_clients": "0"}) == ""
 
 
-def test_a_cluster_and_its_shards_are_refused(tmp_path, stack):
+@pytest.fixture
+def sentinel_of_shop(tmp_path, stack):
+    """It watches the cluster `shop`, the same node as `plain`, and the single primary `shop-1`."""
     node = stack.enter_context(start_trivet_node(tmp_path, "--cluster-enabled", "yes"))
     node.call("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
     single = stack.enter_context(start_trivet_node(tmp_path))
-    lines = f"sentinel monitor-cluster shop {HOST} {node.port} 1", f"sentinel monitor jobs-1 {HOST} {single.port} 1"
+    rules = " ".join(documented_rules("`sentinel-user` of a proxy, on the sentinels"))
+    lines = [
+        f"sentinel monitor-cluster shop {HOST} {node.port} 1",
+        f"sentinel monitor plain {HOST} {node.port} 1",
+        f"sentinel monitor shop-1 {HOST} {single.port} 1",
+        f"user sam on >s {rules} -info",
+    ]
     sentinel = stack.enter_context(start_sentinel(tmp_path, *lines))
-    wait_until(lambda: len(sentinel.call("SENTINEL", "MASTERS")) == 2, PATIENCE_S, "the sentinel knows the shard")
-    (shard,) = {fields[1].decode() for fields in sentinel.call("SENTINEL", "MASTERS")} - {"jobs-1"}
-    for name in (shard, "shop"):
-        options = "--port", str(free_port()), "--sentinels", f"{HOST}:{sentinel.port}", "--primary-name", name
-        command = [sys.executable, "-m", "trivet_proxy", *options]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
-        assert done.returncode == 1
-        assert "Traceback" not in done.stderr
-        assert "the cluster shop" in done.stdout
-        assert "trivet up --no-cluster --proxy" in done.stdout
-    proxy = stack.enter_context(start_proxy(tmp_path, [sentinel.port], "--primary-name", "jobs-1"))
-    assert proxy.call("PING", timeout_s=PATIENCE_S) == b"PONG"
+
+    def has_heard_all():
+        return [bool(fields[fields.index(b"runid") + 1]) for fields in sentinel.call("SENTINEL", "MASTERS")] == [
+            True
+        ] * 3
+
+    wait_until(has_heard_all, PATIENCE_S, "the sentinel has the INFO of each primary")
+    return sentinel
+
+
+@pytest.mark.parametrize("name", ["shop", "plain", "its shard"])
+def test_a_cluster_and_its_shards_are_refused(sentinel_of_shop, name):
+    login = () if name == "shop" else ("--sentinel-user", "sam", "--sentinel-pass", "s")
+    if name == "its shard":
+        (name,) = {fields[1].decode() for fields in sentinel_of_shop.call("SENTINEL", "MASTERS")} - {"plain", "shop-1"}
+    options = "--port", str(free_port()), "--sentinels", f"{HOST}:{sentinel_of_shop.port}", "--primary-name", name
+    command = [sys.executable, "-m", "trivet_proxy", *options, *login]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    assert done.returncode == 1
+    assert "Traceback" not in done.stderr
+    assert f"primary-name {name} belongs to a cluster" in done.stdout
+    assert "trivet up --no-cluster --proxy" in done.stdout
+
+
+def test_a_single_primary_with_the_name_of_a_shard_is_served(tmp_path, stack, sentinel_of_shop):
+    proxy = stack.enter_context(start_proxy(tmp_path, [sentinel_of_shop.port], "--primary-name", "shop-1"))
+    assert proxy.call("SET", "a", "1", timeout_s=PATIENCE_S) == b"OK"
+
+
+def test_a_proxy_that_serves_stays_when_its_name_goes_to_a_cluster(tmp_path, stack, sentinel_of_shop):
+    sentinel = sentinel_of_shop
+    proxy = stack.enter_context(start_proxy(tmp_path, [sentinel.port], "--primary-name", "shop-1"))
+    assert proxy.call("SET", "a", "1", timeout_s=PATIENCE_S) == b"OK"
+    address = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "plain")
+    for command in ("MONITOR-CLUSTER", "MONITOR"):
+        sentinel.call("SENTINEL", "REMOVE", "shop-1")
+        wait_for_states(proxy, "unknown_name")
+        assert sentinel.call("SENTINEL", command, "shop-1", *address, "1") == b"OK"
+        time.sleep(1)
+    wait_for_states(proxy, "ok")
