@@ -21,7 +21,7 @@ from trivet_sentinel.config.users import load_users
 from trivet_sentinel.machine.state import Sentinel
 from trivet_wire.acl import file
 from trivet_wire.acl.users import Users
-from trivet_wire.config_text import to_bytes, to_text
+from trivet_wire.config_text import lines_of, to_bytes, to_text, words_of
 from trivet_wire.process.files import DISK
 from trivet_wire.quoting import quoted
 
@@ -169,3 +169,22 @@ def test_the_manifest(seed: int) -> None:
         manifest.add_increment()
         again = decode_manifest(manifest.name, manifest.encode())
         assert [each.name for each in again.files()] == [each.name for each in manifest.files()]
+
+
+@seeds
+def test_a_sentinel_keeps_the_bytes_that_it_accepts(seed: int) -> None:
+    draw = random.Random(seed)
+    for value in (b"p\xff", *(some_text(draw) for _ in range(20))):
+        for request in (
+            [b"MONITOR", b"other", value, b"6379", b"1"],
+            [b"MONITOR-CLUSTER", b"other", value, b"6379", b"1"],
+            *([b"SET", b"m", name, value] for name in (b"auth-pass", b"auth-user")),
+            [b"SET", b"m", b"rename-command", b"config", value],
+            *([b"CONFIG", b"SET", name, value] for name in (b"announce-ip", b"sentinel-user", b"sentinel-pass")),
+        ):
+            harness = SentinelHarness()
+            before = state_file.render([], harness.sentinel)
+            execute(harness.server, harness.client, [b"SENTINEL", *request], harness.now_ms)
+            after = state_file.render([], harness.sentinel)
+            saved = [to_bytes(word) for line in lines_of(after) for word in words_of(line) or []]
+            assert after == before or value in saved, request

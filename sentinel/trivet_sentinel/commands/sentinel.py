@@ -7,7 +7,7 @@ from typing import Final
 
 from trivet_sentinel.commands import debug, endpoint, record, reports, settings
 from trivet_sentinel.commands.reports import Fields
-from trivet_sentinel.commands.state import NO_SUCH_GROUP, Client, Command, Server, no_subcommand, text
+from trivet_sentinel.commands.state import NO_SUCH_GROUP, Client, Command, Server, exact_texts, no_subcommand, text
 from trivet_sentinel.config.options import BadOption, port_number
 from trivet_sentinel.config.state_file import check_host, check_new_name, positive_quorum
 from trivet_sentinel.machine import clusters, election, failover, groups, handover, voters
@@ -166,7 +166,7 @@ def _failover(server: Server, client: Client, arguments: list[bytes]) -> None:
 def _monitor(server: Server, client: Client, arguments: list[bytes]) -> None:
     """Start to monitor a primary (SENTINEL MONITOR) or a cluster (SENTINEL MONITOR-CLUSTER)."""
     sentinel = server.sentinel
-    name, host, port, quorum = (text(argument) for argument in arguments[2:])
+    name, host, port, quorum = exact_texts(arguments[2:])
     try:
         votes = _quorum(quorum)
         check_new_name(sentinel, name)

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from itertools import zip_longest
 from typing import Final
 
-from trivet_sentinel.commands.state import NO_SUCH_GROUP, Client, Command, Server, text
+from trivet_sentinel.commands.state import NO_SUCH_GROUP, Client, Command, Server, exact_texts, text
 from trivet_sentinel.config.options import (
     SCRIPT_OPTIONS,
     BadOption,
@@ -29,7 +29,7 @@ def _set(server: Server, client: Client, arguments: list[bytes]) -> None:
     if name not in sentinel.groups and name not in sentinel.clusters:
         client.reply.error(NO_SUCH_GROUP)
         return
-    words = [text(argument) for argument in arguments[3:]]
+    words = exact_texts(arguments[3:])
     try:
         while words:
             taken = _set_one(server, name, words)
@@ -94,7 +94,7 @@ def _config(server: Server, client: Client, arguments: list[bytes]) -> None:
     if action == b"get":
         _config_get(server.sentinel.options, client, arguments[3:])
     elif action == b"set" and len(arguments) >= 5:
-        _config_set(server, client, [text(argument) for argument in arguments[3:]])
+        _config_set(server, client, exact_texts(arguments[3:]))
     else:
         client.reply.error(
             b"ERR Only SENTINEL CONFIG GET <param> [<param> <param> ...] / SET <param> <value> [<param> <value> ...] "

@@ -183,3 +183,11 @@ def no_subcommand(_server: Server, client: Client, arguments: list[bytes]) -> No
 def text(argument: bytes) -> str:
     """Return an argument as text. Bytes that are not UTF-8 become replacement characters."""
     return argument.decode(errors="replace")
+
+
+def exact_texts(arguments: list[bytes]) -> list[str]:
+    """Return arguments that the sentinel keeps. Raises CommandError if text() would change one."""
+    try:
+        return [argument.decode() for argument in arguments]
+    except UnicodeDecodeError as error:
+        raise errors.CommandError(b"ERR Invalid argument: a sentinel accepts only text in UTF-8 here") from error
