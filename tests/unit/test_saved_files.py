@@ -21,7 +21,7 @@ from trivet_sentinel.config.users import load_users
 from trivet_sentinel.machine.state import Sentinel
 from trivet_wire.acl import file
 from trivet_wire.acl.users import Users
-from trivet_wire.config_text import lines_of, to_bytes, to_text, words_of
+from trivet_wire.config_text import config_line, lines_of, to_bytes, to_text, words_of
 from trivet_wire.process.files import DISK
 from trivet_wire.quoting import quoted
 
@@ -107,6 +107,63 @@ def test_settings(seed: int) -> None:
     for name in names:
         attribute = SETTINGS[name].attribute
         assert getattr(again, attribute) == getattr(node.server.config, attribute), name
+
+
+def started(files: dict[str, str], *options: str) -> TestNode:
+    node = TestNode(load_config(["main.conf", *options], lambda path: [files[Path(path).name]]))
+    load_configured_users(node.server)
+    return node
+
+
+def restarted_after_rewrite(node: TestNode, files: dict[str, str], *options: str) -> TestNode:
+    config = node.server.config
+    users = file.user_lines(node.server.users, config.requirepass, config.included_users)
+    files["main.conf"] = rewrite(files["main.conf"], config, users=users)
+    return started(files, *options)
+
+
+@pytest.mark.parametrize("main", ["include more.conf\n{}", "{}\ninclude more.conf"])
+@pytest.mark.parametrize("own", ["", "maxmemory 5\nsave 7 7\nrequirepass own"])
+@pytest.mark.parametrize("changes", [(), ("maxmemory", "0", "requirepass", "", "save", ""), ("maxmemory", "9")])
+def test_settings_of_an_included_file(main: str, own: str, changes: tuple[str, ...]) -> None:
+    files = {"main.conf": main.format(own), "more.conf": "maxmemory 1\nsave 9 1\nrequirepass p\nreplicaof a 1"}
+    node = started(files)
+    config = node.server.config
+    for name, value in zip(changes[::2], changes[1::2], strict=True):
+        row = SETTINGS[name]
+        setattr(config, row.attribute, row.parse([] if name == "save" else [value], getattr(config, row.attribute)))
+    config.replicaof = None if changes else config.replicaof
+    texts = set()
+    for _ in range(3):
+        node = restarted_after_rewrite(node, files)
+        texts.add(files["main.conf"])
+        for name, row in SETTINGS.items():
+            assert getattr(node.server.config, row.attribute) == getattr(config, row.attribute), name
+    assert len(texts) == 1
+
+
+@pytest.mark.parametrize("main", ["include more.conf", "user own on\ninclude more.conf"])
+def test_users_of_an_included_file_and_of_the_command_line(main: str) -> None:
+    files = {"main.conf": main, "more.conf": "user app on +get\nuser old on nopass\nuser default on nopass +acl"}
+    options = ("--user", "given", "on")
+    node = started(files, *options)
+    assert node.run("ACL SETUSER app -get +set") == node.run("ACL SETUSER default ~* &* +@all") == b"OK"
+    assert node.run("ACL DELUSER old") == 1
+    again = restarted_after_rewrite(node, files, *options)
+    # No line can remove a user.
+    assert node.run("ACL SETUSER old off") == b"OK"
+    assert rights(again.server.users) == rights(node.server.users)
+    assert "user app of an included file" in again.server.config.warnings[0]
+
+
+def test_users_of_a_file_that_a_sentinel_includes(tmp_path: Path) -> None:
+    path, more = tmp_path / "sentinel.conf", tmp_path / "more.conf"
+    more.write_text("user old on nopass +@all\n")
+    path.write_text(config_line("include", more))
+    config = loading.load(DISK, path, ())
+    lines = file.user_lines(Users(CATALOG), "", config.included_users())
+    path.write_text(state_file.render(config.lines, SentinelHarness().sentinel, lines))
+    assert load_users(loading.load(DISK, path, ()), CATALOG).log_in(b"old", b"") is None
 
 
 @seeds

@@ -83,6 +83,8 @@ class _Loader:
         # The present names of all commands.
         self.commands = commands
         self.nesting = 0
+        # Where each user is defined. All included files count as one source, the empty text.
+        self.user_sources: dict[str, str] = {}
         # The names of the settings that were given.
         self.given: set[str] = set()
         # Options and values of newer servers that have no effect, with the reasons.
@@ -103,7 +105,7 @@ class _Loader:
             if not stripped or stripped.startswith("#"):
                 continue
             try:
-                self._apply(stripped)
+                self._apply(stripped, source)
             except SettingError as error:
                 shown = _SECRET_LINE.sub(r"\1 (redacted)", stripped)
                 place = f"Reading the configuration file, at line {number}\n>>> '{shown}'\n"
@@ -120,7 +122,7 @@ class _Loader:
         if without_effect:
             config.warnings.append(f"WARNING: options without effect here: {without_effect}")
 
-    def _apply(self, line: str) -> None:
+    def _apply(self, line: str, source: str) -> None:
         words = words_of(line)
         if words is None:
             raise SettingError("Unbalanced quotes in configuration line")
@@ -131,7 +133,7 @@ class _Loader:
         if name in SETTINGS:
             self._set(name, values)
         elif name == "user" and values:
-            self._add_user(values)
+            self._add_user(values, "" if self.nesting else source)
         elif name == "include" and len(values) == 1:
             self._include(values[0])
         elif name == "rename-command" and len(values) == 2:
@@ -160,11 +162,20 @@ class _Loader:
         elif name not in _FORMER or len(values) != 1:
             raise SettingError(_directive_error(name, 1 + len(values)))
 
-    def _add_user(self, words: list[str]) -> None:
-        if any(words[0] == user[0] for user in self.config.users):
-            message = f"Error in user declaration '{words[0]}': Duplicate user found."
+    def _add_user(self, words: list[str], source: str) -> None:
+        """CONFIG REWRITE copies all users to the main file. It overrides included files, and options override it."""
+        name, config = words[0], self.config
+        earlier = self.user_sources.get(name)
+        if earlier == source:
+            message = f"Error in user declaration '{name}': Duplicate user found."
             raise SettingError(f"{message} A user can only be defined once in config files")
-        self.config.users.append(words)
+        if not source:
+            config.included_users.append(name)
+        if earlier is not None and "" in (earlier, source):
+            self.ignored[f"user {name} of an included file"] = "the main file or an option defines it, too"
+        if source or earlier is None:
+            self.user_sources[name] = source
+            config.users = [user for user in config.users if user[0] != name] + [words]
 
     def _set(self, name: str, values: list[str]) -> None:
         row = SETTINGS[name]
@@ -184,6 +195,8 @@ class _Loader:
             value = os.path.join(current, value)
         self.given.add(row.name)
         setattr(self.config, row.attribute, value)
+        if self.nesting:
+            self.config.included_values[row.name] = value
 
     def _rename(self, name: str, new_name: str) -> None:
         if name.lower() not in self.commands:

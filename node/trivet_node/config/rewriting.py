@@ -25,14 +25,23 @@ def rewrite(text: str, config: Config, every: bool = False, users: Sequence[str]
     if not lines[-1]:
         lines.pop()
     places = _places(lines)
+    last_include = max([index for index, line in enumerate(lines) if _name_in(line) == "include"], default=-1)
     added: list[str] = []
     for row in _rows():
         value = getattr(config, row.attribute)
         own = places.get(row.name, [])
-        if not own and value == row.default and not every:
+        if row.name in config.included_values and (row.name == "save" or value != config.included_values[row.name]):
+            # Only lines after the included files override them, and even a default needs one.
+            own = [place for place in own if place > last_include]
+            fresh = row.kind.lines(row.name, value) or [f"{row.name} no one"]
+            if row.name == "save" and value:
+                fresh.insert(0, 'save ""')
+        elif own or value != row.default or every:
+            # An empty string needs no line.
+            fresh = row.kind.lines(row.name, value) if value != "" else []
+        else:
             continue
-        # An empty string needs no line.
-        for line in row.kind.lines(row.name, value) if value != "" else []:
+        for line in fresh:
             if own:
                 lines[own.pop(0)] = line
             else:

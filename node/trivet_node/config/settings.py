@@ -414,6 +414,9 @@ class Config:
     renamed_commands: list[tuple[str, str]] = attrs.Factory(list)
     # The words of each line `user NAME RULE ...`, without the first one.
     users: list[list[str]] = attrs.Factory(list)
+    # What included files have set: the values by the names of the settings, and the names of users.
+    included_values: dict[str, object] = attrs.Factory(dict)
+    included_users: list[str] = attrs.Factory(list)
     # Log lines for the start.
     warnings: list[str] = attrs.Factory(list)
 

@@ -34,8 +34,9 @@ class NodeConfig(ConfigControl):
         path = Path(self._config.config_file)
         try:
             text = file_text(self._disk.read(path)) if self._disk.is_file(path) else ""
-            users = [] if self._config.aclfile else user_lines(self._server.users, self._config.requirepass)
-            self._disk.replace_file(path, [to_bytes(rewrite(text, self._config, every, users))])
+            config = self._config
+            users = [] if config.aclfile else user_lines(self._server.users, config.requirepass, config.included_users)
+            self._disk.replace_file(path, [to_bytes(rewrite(text, config, every, users))])
         except OSError as error:
             return error.strerror or str(error)
         return ""

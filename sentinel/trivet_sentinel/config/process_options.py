@@ -76,6 +76,9 @@ class Config:
     # The names of options that have no effect here, although they have one in Redis.
     without_effect: set[str] = attrs.field(factory=set)
 
+    def included_users(self) -> list[str]:
+        return [one.words[1] for one in self.user_directives if one.is_included]
+
 
 def apply_option(config: Config, name: str, values: list[str]) -> None:
     """Apply one option of redis.conf. Raises BadOption."""

@@ -259,7 +259,8 @@ class SentinelDriver:
         """Write the state. If the disk fails, log that once and go on monitoring."""
         sentinel = self.machine.sentinel
         try:
-            lines = [] if self._config.acl_file else user_lines(self.server.users, self._config.options.requirepass)
+            password, included = self._config.options.requirepass, self._config.included_users()
+            lines = [] if self._config.acl_file else user_lines(self.server.users, password, included)
             state_file.write(self._host.disk, self._config_file, state_file.render(self._config.lines, sentinel, lines))
         except OSError as error:
             if sentinel.can_save:

@@ -1,6 +1,6 @@
 """Users in files: a line `user NAME RULES` for each user, in an ACL file or a configuration file. (Redis: acl.c.)"""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from trivet_wire.acl.selector import UNKNOWN_COMMAND, RuleError, is_valid_name
 from trivet_wire.acl.users import DEFAULT, User, Users
@@ -54,10 +54,11 @@ def render(users: Users) -> bytes:
     return b"".join(line + b"\n" for line in users.lines())
 
 
-def user_lines(users: Users, password: str) -> list[str]:
+def user_lines(users: Users, password: str, included: Sequence[str] = ()) -> list[str]:
     """Return the lines `user NAME RULES` for the configuration file.
 
-    There is none for `default` if it only has the `password` of requirepass, or none.
+    There is none for `default` if it only has the `password` of requirepass, or none. Each user that an `included`
+    file defines has one, which overrides that. If the user is deleted, it would return, so its line turns it off.
     """
     initial = Users(users.catalog)
     initial.set_password(to_bytes(password))
@@ -65,5 +66,5 @@ def user_lines(users: Users, password: str) -> list[str]:
     return [
         config_line(*to_text(line).split(" "))
         for name, line in zip(users.names(), users.lines(), strict=True)
-        if name != DEFAULT or not is_initial
-    ]
+        if name != DEFAULT or not is_initial or "default" in included
+    ] + [config_line("user", name, "off") for name in dict.fromkeys(included) if users.find(to_bytes(name)) is None]
