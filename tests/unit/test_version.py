@@ -3,6 +3,8 @@
 import re
 import tomllib
 
+from packaging.version import Version
+
 from tests.releases.versions import COMMITS
 from tests.support.commands import run_trivet
 from tests.support.manual import PAGES, ROOT
@@ -45,6 +47,11 @@ def test_no_other_file_has_the_version():
 def test_the_changelog_has_a_section_for_each_release():
     sections = re.findall(r"(?m)^## (.*)", (ROOT / "CHANGELOG.md").read_text())
     assert sections == [VERSION.partition(".dev")[0].removesuffix(".0"), *reversed(COMMITS)]
+
+
+def test_installers_put_the_version_after_each_release():
+    versions = [*COMMITS, VERSION]
+    assert sorted(set(versions), key=Version) == versions
 
 
 def test_only_one_table_has_the_commits_of_releases():
