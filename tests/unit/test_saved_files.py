@@ -31,6 +31,7 @@ PIECES = [
     "\u2028".encode(),
     b"\\x20",
 ]
+USUAL_VALUES = b"yes,no,0,1,7,-1,100,4096,3mb,1gb,50%,always,a b,1 2,normal 1 2 3".split(b",")
 seeds = pytest.mark.parametrize("seed", range(3))
 
 
@@ -89,6 +90,23 @@ def test_users_that_a_file_cannot_hold_are_refused(words: list[str]) -> None:
     assert node.run("ACL USERS") == [b"default"]
 
 
+@pytest.mark.parametrize(
+    ("rules", "saved"),
+    [
+        (["(+get ~order:(eu|us))"], "resetchannels -@all (~order:(eu|us) resetchannels -@all +get)"),
+        (["(+get &a))", "(+set)"], "resetchannels -@all (resetchannels &a) -@all +get) (resetchannels -@all +set)"),
+        (['("~it\'s" +get)'], "resetchannels -@all (~it's resetchannels -@all +get)"),
+        (["%R~*", "%W~*", "~a"], "~* ~a resetchannels -@all"),
+    ],
+)
+def test_users_open_as_release_0_9_saved_them(rules: list[str], saved: str) -> None:
+    node = TestNode()
+    assert node.call("ACL", "SETUSER", "app", "on", *rules) == b"OK"
+    again = Users(node.server.users.catalog)
+    file.load(again, "users.acl", lambda: f"user app on {saved}\n".encode())
+    assert rights(again) == rights(node.server.users)
+
+
 def test_a_configuration_with_a_nameless_user_still_opens() -> None:
     node = TestNode(load_config(["node.conf"], lambda _: ['user "" on nopass resetchannels -@all']))
     load_configured_users(node.server)
@@ -100,7 +118,7 @@ def test_settings(seed: int) -> None:
     draw, node = random.Random(seed), TestNode()
     names = [name for name, row in SETTINGS.items() if name == row.name and name != "dir"]
     for name in names:
-        for text in (some_text(draw), some_text(draw)) if seed else (b"",):
+        for text in (*draw.sample(USUAL_VALUES, 8), some_text(draw)) if seed else (b"",):
             node.call("CONFIG", "SET", name, text)
     assert node.run("CONFIG SET notify-keyspace-events AnK") == b"OK"
     again = load_config(["node.conf"], lambda _: [rewrite("", node.server.config)])
@@ -175,6 +193,7 @@ def test_nodes_conf(seed: int) -> None:
         mine = node.state.myself
         again = decode_config(encode_config(node.state), ClusterOptions(), draw).myself
         assert (again.host, again.hostname, again.metadata) == (mine.host, mine.hostname, mine.metadata)
+    assert mine.metadata != TestClusterNode().state.myself.metadata
 
 
 @seeds
@@ -211,6 +230,8 @@ def test_sentinel_conf(seed: int, tmp_path: Path) -> None:
         assert groups_of(again) == groups_of(sentinel)
         assert rights(load_users(config, CATALOG)) == rights(users)
         lines = config.lines
+    initial = SentinelHarness().sentinel
+    assert sentinel.options != initial.options and groups_of(sentinel) != groups_of(initial)
 
 
 def groups_of(sentinel: Sentinel) -> dict[str, object]:

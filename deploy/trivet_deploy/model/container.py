@@ -124,6 +124,8 @@ def node_start(variables: Variables, options: Sequence[str], files: NodeFiles, *
     if not keeps_users:
         return Start(as_options(given), _text(saved))
     by_name = {name_of(line): line for line in (*saved, *given) if _is_user(line)}
+    # Before 0.10, a user's name could be empty. In an ACL file, the first rule would become the name.
+    by_name.pop("user ", None)
     # With an ACL file, a node takes the password from there alone.
     password = _value_in(files.expand(saved + given), "requirepass")
     by_name.setdefault(_DEFAULT_USER, _with_password(f"{_DEFAULT_USER} on ~* &* +@all", password))

@@ -364,3 +364,8 @@ def test_only_the_owner_reads_the_files_of_a_server(tmp_path, monkeypatch, argv,
     finally:
         os.umask(before)
     assert ending.value.code == expected
+
+
+def test_a_nameless_user_of_an_earlier_release_does_not_return_as_the_user_on(volume):
+    (volume.directory / "node.conf").write_text('user "" on nopass ~* +@all\n')
+    assert Node(volume).users.names() == [b"default"]

@@ -6,6 +6,7 @@ as long as the user exists, so that connections can refer to them.
 
 import hashlib
 import hmac
+import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
@@ -23,6 +24,11 @@ _HASH_DIGITS: Final = 64
 _BAD_HASH: Final = "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
 _NO_SUCH_PASSWORD: Final = "The password you are trying to remove from the user does not exist"
 BAD_USER_NAME: Final = "Usernames can't contain spaces or null characters"
+# A selector as describe() writes it, and the rule `~*` before the further patterns of such a list.
+_SAVED_SELECTOR: Final = re.compile(
+    rb"(?<= \()(?:[~%]\S* )*(?:&\*|resetchannels)(?: &\S*)* [+-]@all(?: [+-]\S*)*(?=\)(?: \(|$))"
+)
+_SAVED_STAR: Final = re.compile(rb"(?<=[ (])~\*(?=(?: [~%]\S*)+ (?:&\*|resetchannels) )")
 
 
 @attrs.define(eq=False)
@@ -159,6 +165,18 @@ def _inner_rule(rule: bytes) -> bytes:
     return quoted(rule) if rule.endswith(b")") or b'"' in rule or b"'" in rule else rule
 
 
+def _migrated(rules: Sequence[bytes]) -> Sequence[bytes]:
+    """Return saved rules in a form that can be read. Before 0.10, describe() wrote each pattern as it was."""
+
+    def with_quotes(selector: re.Match[bytes]) -> bytes:
+        words = selector[0].split(b" ")
+        return b" ".join(quoted(one) if one.endswith(b")") or split_words(one) is None else one for one in words)
+
+    if any(b" " in rule for rule in rules):
+        return rules
+    return _SAVED_SELECTOR.sub(with_quotes, _SAVED_STAR.sub(b"%RW~*", b" ".join(rules))).split(b" ")
+
+
 class Users:
     """All users of a server. With `allow_channels`, new users may use all channels (acl-pubsub-default)."""
 
@@ -204,7 +222,7 @@ class Users:
         """Define a user as a line of a configuration file does: only `rules` count. Raises RuleError."""
         if not is_valid_name(name):
             raise RuleError(BAD_USER_NAME)
-        return self._store(self._build(None, name, rules))
+        return self._store(self._build(None, name, _migrated(rules)))
 
     def delete(self, name: bytes) -> User | None:
         """Remove a user and return it. The caller closes the user's connections."""
