@@ -13,6 +13,6 @@ services:
     environment:
       REDIS_URL: redis://node-1:6379
       REDIS_PASSWORD: ${TRIVET_PASSWORD:-}
-    volumes: ["./examples/compose/visits.py:/visits.py:ro"]
+    volumes: ["./examples/compose/visits.py:/visits.py:ro,z"]
     ports: ["127.0.0.1:${VISITS_PORT:-8000}:8000"]
     depends_on: [ready]

@@ -11,10 +11,10 @@ FORM = "trivet-entrypoint form node-1:6379"
 WATCH = "trivet form --watch node-1:6379"
 
 
-@pytest.mark.parametrize("file", ["docker-compose.yml", "deploy/proxy/docker-compose.yml"])
-def test_the_services_suit_podman(file):
+@pytest.mark.parametrize("directory", [".", "deploy/proxy", "examples/compose"])
+def test_the_services_suit_podman(directory):
     yaml = pytest.importorskip("yaml")
-    for name, service in yaml.safe_load((ROOT / file).read_text())["services"].items():
+    for name, service in yaml.safe_load((ROOT / directory / "docker-compose.yml").read_text())["services"].items():
         # podman-compose ignores `replicas` without this mode.
         assert "deploy" not in service or service["deploy"].get("mode") == "replicated", name
         # Podman's default format of images has no health check.

@@ -133,7 +133,7 @@ class DockerBackend(Backend):
         config.write_text(_NODE_CONFIG.read_text() + setting_lines(self._settings))
         # Processes in the containers have another user.
         config.chmod(0o644)
-        mount = f"{config}:/etc/trivet/node.conf:ro"
+        mount = f"{config}:/etc/trivet/node.conf:ro,z"
         # A restart by Docker would hide that a server has exited.
         services = {each.name: {"restart": "no", "volumes": [] if each.is_sentinel else [mount]} for each in servers}
         override.write_text(json.dumps({"services": services}))
