@@ -273,7 +273,7 @@ def test_a_bus_port_in_use_is_a_clear_error(tmp_path: Path) -> None:
         second = [*NODE, "--port", "0", "--cluster-enabled", "yes", "--cluster-port", str(server.port + 10000)]
         done = subprocess.run(second, cwd=tmp_path, capture_output=True, text=True, timeout=30, check=False)
         assert done.returncode == 1
-        assert "Failed listening on the cluster bus" in done.stdout + done.stderr
+        assert "Cannot open the cluster bus on" in done.stdout + done.stderr
 
 
 @pytest.mark.parametrize("end", [ServerProcess.stop, ServerProcess.kill])

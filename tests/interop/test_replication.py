@@ -452,7 +452,8 @@ def test_a_replica_logs_commands_that_fail_and_continues(tmp_path: Path) -> None
 def _complaints(server: ServerProcess) -> list[str]:
     """Return the log lines of a replica about failed commands of its primary, from their first quote on."""
     lines = [line.partition(" # ")[2] for line in server.log().splitlines()]
-    return [line.partition("'")[2] for line in lines if line.startswith(("== CRITICAL ==", "Latest backlog is"))]
+    starts = ("== CRITICAL ==", "Latest backlog is", "The last bytes of the replication stream")
+    return [line.partition("'")[2] for line in lines if line.startswith(starts)]
 
 
 def _keys(server: ServerProcess, database: int) -> list[bytes]:

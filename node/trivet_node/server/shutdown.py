@@ -185,6 +185,7 @@ def _save_if_needed(server: Server) -> bool:
     if FORCE in shutdown.options:
         server.log.warning("The last snapshot has failed, but FORCE ends the node. Check its disk before a restart.")
         return True
+    # Redis' test suite waits for this line.
     server.log.warning("Error trying to save the DB, can't exit.")
     server.drivers.process.notify_supervisor("STATUS=Error trying to save the DB, can't exit.")
     return False
@@ -213,4 +214,4 @@ def _log_replicas(server: Server) -> None:
             f"state={replica.state_name()}). Promote another one, or restart this node.",
         )
     in_sync = len(replicas) - len(lagging)
-    server.log.notice(f"{in_sync} of {len(replicas)} replicas are in sync when shutting down.")
+    server.log.notice(f"{in_sync} of {len(replicas)} replicas have all writes before the shutdown.")

@@ -201,10 +201,9 @@ class Node:
             listeners = open_bus_listeners(self._host, self.config)
             lock = join_cluster(self._host, self.server)
         except ListenError as error:
-            # Redis' test suite waits for this line, and then tries another port.
-            log.warning(f"Failed listening on the cluster bus: {error}, aborting.")
+            log.warning(f"Cannot open the cluster bus on {error}. Choose another port or cluster-port.")
         except ConfigFileError as error:
-            log.warning(f"Unrecoverable error: corrupted cluster config file. {error}. The file was not changed.")
+            log.warning(f"The cluster's file is damaged, and was not changed: {error}. Repair it, or restore a copy.")
         except FileInUse:
             log.warning(
                 f"Another running node has locked {self.config.cluster_config_file}. "

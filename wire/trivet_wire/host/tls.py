@@ -68,7 +68,7 @@ def plain_port(port: int, tls_port: int, allow_plain: bool) -> int:
 def server_context(settings: TlsSettings) -> ssl.SSLContext:
     """Return the context for accepted connections. Raises TlsError."""
     if not settings.cert_file:
-        raise TlsError("No tls-cert-file configured!")
+        raise TlsError("TLS needs a certificate. Set tls-cert-file.")
     if settings.auth_clients != "no" and not (settings.ca_cert_file or settings.ca_cert_dir):
         raise TlsError("tls-auth-clients needs an authority to trust. Set tls-ca-cert-file, or else tls-ca-cert-dir.")
     context = _context(ssl.PROTOCOL_TLS_SERVER, settings)

@@ -30,9 +30,9 @@ def load_tls(settings: TlsSettings, port: int, for_links: MakeContext | None) ->
 
 
 def log_failed_start(error: TlsError | ListenError, port: int) -> None:
-    """Log the lines of Redis, for which tools wait."""
-    what = "configure TLS:" if isinstance(error, TlsError) else "create server TCP listening socket"
+    what = "configure TLS:" if isinstance(error, TlsError) else "listen on"
     log.log("warning", f"Could not {what} {error}")
+    # Redis' test suite waits for this line, and then tries another port.
     log.log("warning", f"Failed listening on port {port} (TCP), aborting.")
 
 

@@ -110,7 +110,7 @@ def _become_replica(server: Server, client: Client, arguments: list[bytes]) -> N
     roles.become_replica(server, host, port, Cause.REPLICAOF)
     _accept_loss(server, client)
     failover.give_way(server)
-    server.log.notice(f"REPLICAOF {host}:{port} enabled (user request from '{_describe(client)}')")
+    server.log.notice(f"This node now replicates {host}:{port}, because of REPLICAOF from '{_describe(client)}'")
     client.reply.ok()
 
 

@@ -43,7 +43,7 @@ def command_failed(server: Server, client: Client, arguments: list[bytes], error
     backlog = server.replication.backlog
     if backlog is not None and backlog.length > 0 and not hides_data:
         latest = backlog.since(max(backlog.first_offset(), int(backlog.next_offset) - _LOGGED_BACKLOG_BYTES))
-        server.log.warning(f"Latest backlog is: '{quoted(latest).decode()}'")
+        server.log.warning(f"The last bytes of the replication stream were '{quoted(latest).decode()}'")
     # INFO shows the reason also to users who may not read the keys and values in the arguments.
     error = error.partition(", with args")[0]
     if name == "exec" and client.last_command is not None:
@@ -58,7 +58,7 @@ def stream_failed(server: Server, reason: str) -> None:
     begin(server, reason)
     # On a writable replica, any client can cause such an error.
     if behavior != "resync" and server.config.replica_read_only:
-        server.drivers.process.crash(SIGABRT, f"This replica panicked sending an error to its master: {reason}")
+        server.drivers.process.crash(SIGABRT, f"A write failed, so propagation-error-behavior ends the node: {reason}")
 
 
 def begin(server: Server, reason: str) -> None:

@@ -40,13 +40,13 @@ _FILES_REPLACED: Final = declare_step("full synchronization: the replica has rep
 def continue_stream(server: Server, replication_id: bytes) -> None:
     """Continue at the present offset. `replication_id` is the ID that the primary's history has now."""
     history = server.replication.history
+    # Redis' test suite waits for this line (integration/replication).
     server.log.notice("Successful partial resynchronization with master.")
     if replication_id != history.id:
         server.log.notice(f"Master replication ID changed to {replication_id.decode()}")
         history.adopt_id(replication_id)
         # This node's own replicas reconnect at once and learn the new ID.
         disconnect_replicas(server)
-    server.log.notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.")
     server.reach(_CONTINUES)
 
 

@@ -76,7 +76,7 @@ def test_an_acknowledgement_ends_the_wait_for_replicas() -> None:
     assert primary.host.shutdown_requested
     assert not primary.host.snapshot
     assert link.replica.contents() == primary.contents()
-    assert "notice: 1 of 1 replicas are in sync when shutting down." in primary.host.log_lines
+    assert "notice: 1 of 1 replicas have all writes before the shutdown." in primary.host.log_lines
 
 
 @pytest.mark.parametrize("words", [["NOW"], ["NOSAVE", "NOW"]])
