@@ -103,7 +103,7 @@ def test_users_open_as_release_0_9_saved_them(rules: list[str], saved: str) -> N
     node = TestNode()
     assert node.call("ACL", "SETUSER", "app", "on", *rules) == b"OK"
     again = Users(node.server.users.catalog)
-    file.load(again, "users.acl", lambda: f"user app on {saved}\n".encode())
+    file.load(again, "users.acl", f"user app on {saved}\n".encode)
     assert rights(again) == rights(node.server.users)
 
 
@@ -202,7 +202,7 @@ def test_sentinel_conf(seed: int, tmp_path: Path) -> None:
     path = tmp_path / "sentinel.conf"
     sentinel, users = harness.sentinel, harness.server.users
     lines: list[str] = []
-    for _ in range(10):
+    for _ in range(25):
         for request in (
             ("SENTINEL", "MONITOR", some_text(draw), some_text(draw), "6379", "1"),
             ("SENTINEL", "SET", "m", draw.choice(("auth-pass", "auth-user")), some_text(draw)),
