@@ -17,8 +17,10 @@ from trivet_node.persistence.aof_manifest import Manifest, decode_manifest
 from trivet_node.server.connections.acl import load_configured_users
 from trivet_sentinel.commands.table import CATALOG, execute
 from trivet_sentinel.config import loading, state_file
+from trivet_sentinel.config.options import SCRIPT_OPTIONS, SETTING_ROWS
+from trivet_sentinel.config.process_options import Config
 from trivet_sentinel.config.users import load_users
-from trivet_sentinel.machine.state import Sentinel
+from trivet_sentinel.machine.state import Options, Sentinel, Settings
 from trivet_wire.acl import file
 from trivet_wire.acl.users import Users
 from trivet_wire.config_text import config_line, lines_of, to_bytes, to_text, words_of
@@ -232,6 +234,30 @@ def test_sentinel_conf(seed: int, tmp_path: Path) -> None:
         lines = config.lines
     initial = SentinelHarness().sentinel
     assert sentinel.options != initial.options and groups_of(sentinel) != groups_of(initial)
+
+
+def test_a_sentinel_keeps_defaults_that_replace_included_values(tmp_path: Path) -> None:
+    path, more = tmp_path / "sentinel.conf", tmp_path / "more.conf"
+    own = [f"{row.name} m 7" for row in SETTING_ROWS if row.arity == 1 and row.name not in SCRIPT_OPTIONS]
+    own = [line.replace("voters m 7", "voters m yes") for line in own]
+    common = ["announce-ip a", "announce-port 1", "sentinel-user u", "sentinel-pass p", "announce-hostnames yes"]
+    common += ["resolve-hostnames no", "deny-scripts-reconfig no", f"myid {MY_ID}"]
+    lines = ["monitor m 127.0.0.1 1 1", "rename-command m CONFIG c", "known-replica m 127.0.0.1 2", *own, *common]
+    more.write_text("".join(f"sentinel {line}\n" for line in lines))
+    path.write_text(config_line("include", more))
+
+    def start() -> tuple[Config, Sentinel]:
+        config = loading.load(DISK, path, ())
+        sentinel = Sentinel(MY_ID, random.Random(0), config.options)
+        state_file.restore(config, sentinel)
+        return config, sentinel
+
+    config, sentinel = start()
+    sentinel.options, sentinel.groups["m"].settings = Options(), Settings(1)
+    for _ in range(2):
+        path.write_text(state_file.render(config.lines, sentinel, (), config.included_words))
+        config, sentinel = start()
+        assert (sentinel.options, sentinel.groups["m"].settings) == (Options(), Settings(1))
 
 
 def groups_of(sentinel: Sentinel) -> dict[str, object]:

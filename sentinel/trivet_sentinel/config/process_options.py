@@ -68,6 +68,8 @@ class Config:
     options: Options = attrs.field(factory=Options)
     lines: list[str] = attrs.field(factory=list)
     sentinel_directives: list[Directive] = attrs.field(factory=list)
+    # The words after `sentinel` of the directives in included files.
+    included_words: list[list[str]] = attrs.field(factory=list)
     # Lines `user NAME RULES`, for load_users().
     user_directives: list[Directive] = attrs.field(factory=list)
     acl_file: str = ""
@@ -105,6 +107,8 @@ def apply_sentinel_directive(config: Config, directive: Directive, values: list[
     if not values:
         raise BadOption(WRONG_ARITY)
     name, arguments = values[0].lower(), values[1:]
+    if directive.is_included:
+        config.included_words.append(values)
     if name in GLOBAL_DIRECTIVES:
         GLOBAL_DIRECTIVES[name](config, [_single(arguments)])
     else:

@@ -233,9 +233,17 @@ _STATE: Final[dict[str, tuple[int, int, Restorer]]] = {
 }
 
 
-def render(lines: list[str], sentinel: Sentinel, user_lines: Sequence[str] = ()) -> str:
-    """Return the file's new text: its `lines`, with the current directives `sentinel`, `user` and `loglevel`."""
-    fresh = {_key(words): config_line("sentinel", *words) for words in _state_words(sentinel)}
+def render(
+    lines: list[str], sentinel: Sentinel, user_lines: Sequence[str] = (), included: Sequence[list[str]] = ()
+) -> str:
+    """Return the file's new text: its `lines`, with the current directives `sentinel`, `user` and `loglevel`.
+
+    An option that an `included` directive sets gets a line even for its default, or the included value would return.
+    """
+    state = _state_words(sentinel)
+    keys = set(map(_key, state))
+    defaults = [_default_words(sentinel, key) for key in map(_key, included) if key not in keys]
+    fresh = {_key(words): config_line("sentinel", *words) for words in defaults + state if words}
     fresh.update({("user", line.split(" ")[1]): line for line in user_lines})
     level = config_line("loglevel", sentinel.options.loglevel)
     if sentinel.options.loglevel != Options().loglevel:
@@ -253,6 +261,19 @@ def render(lines: list[str], sentinel: Sentinel, user_lines: Sequence[str] = ())
     if fresh and GENERATED_MARK not in rendered:
         rendered += ["", GENERATED_MARK]
     return "\n".join([*rendered, *fresh.values()]) + "\n"
+
+
+def _default_words(sentinel: Sentinel, key: tuple[str, ...]) -> list[str]:
+    """Return the directive for an option that needs no line otherwise, or nothing if `key` is not of an option."""
+    if key[0] in GLOBAL_DIRECTIVES:
+        value = getattr(sentinel.options, key[0].replace("-", "_"))
+    elif (row := find_row(key[0])) and (key[1] in sentinel.groups or key[1] in sentinel.clusters):
+        value = getattr(settings_named(sentinel, key[1])[0], row.field)
+    else:
+        return []
+    if isinstance(value, dict):
+        value = value.get(key[2].lower(), key[2])
+    return [*key, yes_no(value) if isinstance(value, bool) else str(value)]
 
 
 def _key(words: list[str]) -> tuple[str, ...]:

@@ -261,7 +261,8 @@ class SentinelDriver:
         try:
             password, included = self._config.options.requirepass, self._config.included_users()
             lines = [] if self._config.acl_file else user_lines(self.server.users, password, included)
-            state_file.write(self._host.disk, self._config_file, state_file.render(self._config.lines, sentinel, lines))
+            text = state_file.render(self._config.lines, sentinel, lines, self._config.included_words)
+            state_file.write(self._host.disk, self._config_file, text)
         except OSError as error:
             if sentinel.can_save:
                 self._warn(f"Cannot save this sentinel's state: {error}. Free or repair its disk.")
