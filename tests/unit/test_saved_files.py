@@ -109,6 +109,13 @@ def test_users_open_as_release_0_9_saved_them(rules: list[str], saved: str) -> N
     assert rights(again) == rights(node.server.users)
 
 
+@pytest.mark.parametrize("rule", ["+select|0 +flushall", r"+select|0\tx", r"+select|0\x00x"])
+def test_a_configuration_with_a_space_in_a_first_argument_still_opens(rule: str) -> None:
+    node = TestNode(load_config(["node.conf"], lambda _: [f'user app on +get "{rule}"']))
+    load_configured_users(node.server)
+    assert node.run("ACL LIST")[0] == b"user app on resetchannels -@all +get"
+
+
 def test_a_configuration_with_a_nameless_user_still_opens() -> None:
     node = TestNode(load_config(["node.conf"], lambda _: ['user "" on nopass resetchannels -@all']))
     load_configured_users(node.server)

@@ -172,6 +172,8 @@ def _migrated(rules: Sequence[bytes]) -> Sequence[bytes]:
         words = selector[0].split(b" ")
         return b" ".join(quoted(one) if one.endswith(b")") or split_words(one) is None else one for one in words)
 
+    # No file can hold a first argument with a space. Dropping it takes a right away, and adds none.
+    rules = [rule for rule in rules if not (rule[:1] == b"+" and b"|" in rule and not is_valid_name(rule))]
     if any(b" " in rule for rule in rules):
         return rules
     return _SAVED_SELECTOR.sub(with_quotes, _SAVED_STAR.sub(b"%RW~*", b" ".join(rules))).split(b" ")
