@@ -56,6 +56,8 @@ def start(state: ClusterState, primary: ClusterNode) -> None:
 def _send_request(state: ClusterState, primary: ClusterNode) -> None:
     manual = state.manual_failover
     manual.repeat_at_ms = state.now_ms + _REPEAT_MS
+    if _is_unlinked(state):
+        return
     if versions.lacks(primary, messages.MANUAL_START):
         manual.repeat_at_ms = NEVER
         state.effects.append(PauseOlderPrimary(Address(primary.host, primary.port), manual.request, 2 * _TIMEOUT_MS))
@@ -133,20 +135,23 @@ def tick(state: ClusterState) -> None:
         primary = state.primary_of(state.myself)
         assert primary is not None, "a change of the role ends the manual failover"
         _send_request(state, primary)
-    elif _has_all_writes(state) and not state.candidacy.forced and state.shard_slots() != 0:
+    elif manual.offset == NEVER or state.candidacy.forced:
+        return
+    elif _is_unlinked(state):
+        manual.offset, manual.repeat_at_ms = NEVER, state.now_ms + _REPEAT_MS
+    elif state.myself.offset >= manual.offset and state.shard_slots() != 0:
         state.log("notice", "This replica has all writes of its paused primary, so the manual failover can start.")
         state.reach(_CAUGHT_UP)
         election.start_forced(state)
 
 
-def _has_all_writes(state: ClusterState) -> bool:
-    """Return whether this replica has applied the whole stream of the primary that has paused writes."""
-    manual = state.manual_failover
-    if manual.offset == NEVER or state.myself.offset < manual.offset:
-        return False
-    # Before this node has synchronized with the primary, its offset can belong to another history. The primary hands
-    # over without a request only to a replica that continues its history.
-    return manual.request == _UNREQUESTED or state.primary_link_down_ms == 0
+def _is_unlinked(state: ClusterState) -> bool:
+    """Return whether this replica must wait for its replication link, and only then ask for the end of the stream.
+
+    Its offset can belong to another history, or the primary has restarted and forgotten its pause. The primary hands
+    over without a request only to a replica that continues its history.
+    """
+    return state.manual_failover.request != _UNREQUESTED and state.primary_link_down_ms != 0
 
 
 def due_ms(state: ClusterState) -> int:

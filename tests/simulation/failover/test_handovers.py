@@ -366,3 +366,18 @@ def test_a_coordinated_failover_without_a_majority_is_refused(simulate):
     system.world.run(6000)
     assert str(system.call(leader, "SENTINEL", "FAILOVER", GROUP, "COORDINATED")).startswith("NOQUORUM 1 usable")
     assert leader.state.current_epoch == 0
+
+
+def test_a_replica_does_not_count_on_a_pause_that_its_primary_has_forgotten_in_a_restart(simulate):
+    system = simulate(attrs.evolve(CLUSTER, replicas=1))
+    primary, replica = system.nodes
+    demand(system, replica, "CLIENT", "PAUSE", 500, "WRITE")
+    demand(system, primary, "SET", KEY, 0)
+    demand(system, replica, "CLUSTER", "FAILOVER")
+    system.expect(lambda: logged_at(replica, "The primary has paused writes"), "the pause")
+    primary.kill()
+    primary.start()
+    writer = Counter(system, primary)
+    system.expect(lambda: replica.is_primary, "the handover")
+    system.wait_until_whole()
+    assert int(system.call(replica, "GET", KEY)) == writer.acknowledged[-1]
