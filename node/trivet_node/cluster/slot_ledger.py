@@ -63,6 +63,15 @@ def present_text(state: ClusterState) -> str:
     return "/".join([state.myself.shard_id, format_slots(state.myself.slots), *parts, ";".join(table.imports)])
 
 
+def replace(state: ClusterState, text: str) -> None:
+    """Take a new ledger. If this replica has missed that a slot has left, its return must not look like a claim."""
+    earlier = saved_ledger(state)
+    begun = sum(parse_ledger(text).importing.values()) & ~(sum(earlier.importing.values()) if earlier else 0)
+    if state.myself.is_replica() and begun & state.shard_slots():
+        state.table.release(begun & state.shard_slots())
+    state.table.ledger = text
+
+
 def restore(state: ClusterState) -> None:
     """Give this primary the slots of its ledger."""
     ledger = saved_ledger(state)

@@ -258,3 +258,23 @@ def test_a_promoted_node_that_cannot_open_connections_to_other_shards_serves(sim
     system.world.run(10_000)
     primary.kill()
     system.expect(lambda: served(replica) >> SLOT & 1, "the service of the replica")
+
+
+def test_a_member_that_has_missed_a_move_does_not_take_the_slot_when_it_is_about_to_return(simulate):
+    """It still sees the slot in its own shard, and must not mistake that for a claim at the end of the new import."""
+    system = simulate(Deployment(shards=2))
+    (source, member), (target, _) = system.shards
+    source_id, target_id = source.state.myself.id, target.state.myself.id
+    system.world.cut([member], system.shards[1])
+    demand(system, target, "CLUSTER", "SETSLOT", SLOT, "IMPORTING", source_id)
+    demand(system, source, "CLUSTER", "SETSLOT", SLOT, "MIGRATING", target_id)
+    for node in (target, source):
+        demand(system, node, "CLUSTER", "SETSLOT", SLOT, "NODE", target_id)
+    demand(system, target, "SET", KEY, "kept")
+    demand(system, source, "CLUSTER", "SETSLOT", SLOT, "IMPORTING", target_id)
+    source.kill()
+    system.expect(lambda: member.is_primary, "the failover")
+    assert not member.claims(SLOT)
+    system.heal()
+    system.wait_until_whole()
+    assert system.call(target, "GET", KEY) == b"kept"

@@ -1,7 +1,7 @@
 """Saves the ledger of the shard's slots (cluster/slot_ledger.py). The keys that it speaks of are on disk before."""
 
 from trivet_node.cluster.effects import SaveConfig
-from trivet_node.cluster.slot_ledger import missing_agreements, parse_ledger, present_text
+from trivet_node.cluster.slot_ledger import missing_agreements, parse_ledger, present_text, replace
 from trivet_node.server.persistence import aof
 from trivet_node.server.state import Server
 
@@ -35,7 +35,8 @@ def save(server: Server, text: str) -> bool:
     if not aof.store(server, True):
         return False
     table = machine.state.table
-    saved, table.ledger = table.ledger, text
+    saved = table.ledger
+    replace(machine.state, text)
     try:
         server.drivers.cluster_bus.perform(SaveConfig(True))
     except SystemExit:
