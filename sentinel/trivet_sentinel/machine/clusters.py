@@ -68,7 +68,7 @@ def poll_if_due(sentinel: Sentinel, cluster: Cluster) -> None:
         request = ("CLUSTER", "SHARDS")
         if links.send(sentinel, link, request, lambda reply: _handle_shards(sentinel, cluster, link, reply)):
             cluster.asked_ms = sentinel.now_ms
-            sentinel.wake_at(sentinel.now_ms + period_ms)
+        sentinel.wake_at(sentinel.now_ms + period_ms)
 
 
 def _poll_period_ms(sentinel: Sentinel, cluster: Cluster) -> int:

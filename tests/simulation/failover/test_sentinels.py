@@ -275,3 +275,22 @@ def test_sentinels_agree_again_after_two_failovers_in_one_epoch(simulate):
     system.world.network.heal()
     system.wait_until_whole()
     assert named(system, lonely) == {GROUP: old.address}
+
+
+def test_a_new_sentinel_keeps_asking_after_the_only_node_that_it_knows_has_stalled(simulate):
+    """Its unanswered questions fill the link. Without any shard, nothing else wakes the sentinel."""
+    system = simulate(Deployment(shards=2, sentinels=1, mode="async", settings={"cluster-node-timeout": 60_000}))
+    (sentinel,), (seed, replica) = system.sentinels, system.shards[0]
+    sentinel.kill()
+    sentinel.storage.wipe()
+    seed.kill()
+    seed.storage.wipe()
+    seed.start()
+    system.expect(lambda: seed.is_ready, "the start")
+    seed.pause()
+    sentinel.start()
+    system.world.run(8000)
+    seed.resume()
+    system.world.run(1000)
+    assert system.call(seed, "CLUSTER", "MEET", replica.address, replica.port) == b"OK"
+    system.expect(lambda: sentinel.state.groups, "the discovery of a shard")
