@@ -191,3 +191,24 @@ def test_a_snapshot_from_before_the_first_write_is_older_data(simulate):
     primary.start()
     system.world.run(3000)
     assert Reason.OLDER_PRIMARY in check(load)
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_a_replica_lags_while_an_operator_pauses_its_writes(simulate, is_paused):
+    """Valkey's replica, too, drops the part of the stream that it has postponed."""
+    system = simulate(Deployment(mode="async"))
+    load, (primary, replica) = loaded(system), system.nodes
+    if is_paused:
+        assert system.call(replica, "CLIENT", "PAUSE", 2200, "WRITE") == b"OK"
+    system.world.run(2000)
+    load.stop()
+    primary.kill()
+    system.expect(lambda: replica.is_primary, "the failover")
+    system.world.run(1000)
+    if is_paused:
+        load.losses.check([replica])
+        assert set(system.excuses.counts()) == {Reason.LAG}
+    else:
+        assert system.call(replica, "FLUSHALL") == b"OK"
+        with needless_loss():
+            load.losses.check([replica])

@@ -12,6 +12,7 @@ from typing import Final
 from trivet_deploy.internal.selftest.system import System
 from trivet_deploy.servers.simulated_host.machine import Machine
 from trivet_deploy.servers.simulated_host.servers import SimulatedNode, SimulatedServer
+from trivet_node.clients.pause import NOTHING
 from trivet_node.replication.role import Cause
 from trivet_node.server.failover.roles import PROMOTED
 from trivet_node.server.state import Server
@@ -91,7 +92,7 @@ class Conditions:
         return self._led_ms.get(node, _NEVER) > self._world.now_ms - _VALID_MS
 
     def in_step_ms(self, node: SimulatedNode) -> float:
-        """Return when a replica was last connected to its primary while both were settled."""
+        """Return when a replica last applied the stream of its primary while both were settled."""
         return self._in_step_ms.get(node, _NEVER)
 
     def has_copy(self, node: SimulatedNode) -> bool:
@@ -190,7 +191,7 @@ class Conditions:
                 # A replica that is paused or cut off may not know yet that its primary has lost everything.
                 if primary.is_ready and primary.server.replication.history.id == node.server.replication.history.id:
                     self._copies |= {node, primary}
-                if self.is_settled(node) and self.is_settled(primary):
+                if self.is_settled(node) and self.is_settled(primary) and node.server.pauses.kind == NOTHING:
                     self._in_step_ms[node] = self._world.now_ms
 
     def _note_uncorrected(self, nodes: list[SimulatedNode]) -> None:
