@@ -187,3 +187,25 @@ def test_a_successor_that_was_down_during_a_move_key_by_key_takes_the_slot(simul
     demand(system, replica, "CLUSTER", "FAILOVER", "TAKEOVER")
     system.wait_until_whole(without=frozenset([target]))
     assert replica.claims(slot)
+
+
+@pytest.mark.xfail(strict=True, reason="without a ledger, a restarted source has forgotten that it permitted a claim")
+def test_a_restarted_source_keeps_its_writes_if_the_target_was_cut_off_with_its_claim(simulate):
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async", appendfsync="always"))
+    (source, _), (target, _), _ = system.shards
+
+    def interfere(_, reached):
+        if reached == "slot move: the target has the keys on disk, and is about to save its claim":
+            system.world.cut([target], system.others(target))
+            source.kill()
+
+    system.world.step_watchers.append(interfere)
+    system.ask(source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.state.myself.id)
+    system.expect(lambda: not source.is_up, "the claim")
+    source.start()
+    system.world.run(300)
+    is_acknowledged = system.call(source, "SET", KEY, "new") == b"OK"
+    system.heal()
+    system.wait_until_whole()
+    (owner,) = [node for node in system.nodes if node.claims(SLOT)]
+    assert system.call(owner, "GET", KEY) == (b"new" if is_acknowledged else None)
