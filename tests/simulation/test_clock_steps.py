@@ -26,7 +26,7 @@ def test_a_shutdown_waits_for_its_replica(simulate, step_ms, returns):
     assert primary.is_up
     if returns:
         replica.resume()
-    ended_ms = run_until_logged(system, primary, f"{int(returns)} of 1 replicas are in sync")
+    ended_ms = run_until_logged(system, primary, f"{int(returns)} of 1 replicas have all writes")
     if returns:
         assert system.call(replica, "DBSIZE") == 1000
     else:
