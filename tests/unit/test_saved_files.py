@@ -267,6 +267,46 @@ def test_a_sentinel_keeps_defaults_that_replace_included_values(tmp_path: Path) 
         assert (sentinel.options, sentinel.groups["m"].settings) == (Options(), Settings(1))
 
 
+def saved_and_restarted(path: Path, password: str | None = None) -> Sentinel:
+    """Start a sentinel, change its password for other sentinels unless that is None, and let it save its file."""
+    config = loading.load(DISK, path, ())
+    sentinel = Sentinel(MY_ID, random.Random(0), config.options)
+    state_file.restore(config, sentinel)
+    if password is not None:
+        sentinel.options.sentinel_pass = password
+    path.write_text(state_file.render(config.lines, sentinel, (), config.included_words))
+    return sentinel
+
+
+def test_a_sentinel_follows_an_included_file_that_has_only_stated_a_default(tmp_path: Path) -> None:
+    path, more = tmp_path / "sentinel.conf", tmp_path / "more.conf"
+    path.write_text(f"sentinel monitor m 127.0.0.1 1 1\n{config_line('include', more)}")
+    for time_ms in (30_000, 5000):
+        more.write_text(f"sentinel down-after-milliseconds m {time_ms}")
+        assert saved_and_restarted(path).groups["m"].settings.down_after_ms == time_ms
+
+
+def test_a_sentinel_saves_an_option_below_the_included_file_that_sets_it(tmp_path: Path) -> None:
+    path, more = tmp_path / "sentinel.conf", tmp_path / "more.conf"
+    more.write_text("sentinel sentinel-pass included")
+    path.write_text(f"sentinel sentinel-pass first\n{config_line('include', more)}")
+    saved_and_restarted(path, "new")
+    assert saved_and_restarted(path).options.sentinel_pass == "new"
+
+
+def test_a_node_leaves_no_old_password_above_an_included_file() -> None:
+    files = {"node.conf": "requirepass old\ninclude more.conf\n", "more.conf": "requirepass included"}
+    config = load_config(["node.conf"], lambda path: [files[Path(path).name]])
+    config.requirepass = "new"
+    text = rewrite(files["node.conf"], config)
+    assert [line for line in text.splitlines() if "requirepass" in line] == ['requirepass "new"']
+
+
+def test_a_password_that_looks_like_rules_stays_as_it_is() -> None:
+    users = TestNode().server.users
+    assert users.load(b"app", b"on >p(~* ~a &* +@all".split()).accepts(b"p(~*")
+
+
 def groups_of(sentinel: Sentinel) -> dict[str, object]:
     return {name: (group.primary.address, group.settings) for name, group in sentinel.groups.items()}
 

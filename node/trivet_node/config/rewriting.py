@@ -32,6 +32,9 @@ def rewrite(text: str, config: Config, every: bool = False, users: Sequence[str]
         own = places.get(row.name, [])
         if row.name in config.included_values and (row.name == "save" or value != config.included_values[row.name]):
             # Only lines after the included files override them, and even a default needs one.
+            # A relative path of `include` depends on `dir`.
+            for place in [each for each in own if each < last_include and row.name != "dir"]:
+                lines[place] = ""
             own = [place for place in own if place > last_include]
             fresh = row.kind.lines(row.name, value) or [f"{row.name} no one"]
             if row.name == "save" and value:

@@ -238,12 +238,14 @@ def render(
 ) -> str:
     """Return the file's new text: its `lines`, with the current directives `sentinel`, `user` and `loglevel`.
 
-    An option that an `included` directive sets gets a line even for its default, or the included value would return.
+    An option that an `included` directive sets to another value gets a line even for its default, or the included
+    value would return. Global options apply in the order of their lines, so such a line goes to the end.
     """
     state = _state_words(sentinel)
-    keys = set(map(_key, state))
-    defaults = [_default_words(sentinel, key) for key in map(_key, included) if key not in keys]
-    fresh = {_key(words): config_line("sentinel", *words) for words in defaults + state if words}
+    keys, overridden = set(map(_key, state)), {_key(words): words[1:] for words in included}
+    defaults = [_default_words(sentinel, key) for key in overridden if key not in keys]
+    defaults = [words for words in defaults if words and words[1:] != overridden[_key(words)]]
+    fresh = {_key(words): config_line("sentinel", *words) for words in defaults + state}
     fresh.update({("user", line.split(" ")[1]): line for line in user_lines})
     level = config_line("loglevel", sentinel.options.loglevel)
     if sentinel.options.loglevel != Options().loglevel:
@@ -256,6 +258,8 @@ def render(
             rendered.append(fresh.pop((kind,), level))
         elif kind not in ("sentinel", "user"):
             rendered.append(line)
+        elif words[1].lower() in GLOBAL_DIRECTIVES and _key(words[1:]) in overridden:
+            continue
         elif replacement := fresh.pop(_key(words[1:]) if kind == "sentinel" else ("user", words[1]), None):
             rendered.append(replacement)
     if fresh and GENERATED_MARK not in rendered:

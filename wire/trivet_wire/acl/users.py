@@ -28,7 +28,7 @@ BAD_USER_NAME: Final = "Usernames can't contain spaces or null characters"
 _SAVED_SELECTOR: Final = re.compile(
     rb"(?<= \()(?:[~%]\S* )*(?:&\*|resetchannels)(?: &\S*)* [+-]@all(?: [+-]\S*)*(?=\)(?: \(|$))"
 )
-_SAVED_STAR: Final = re.compile(rb"(?<=[ (])~\*(?=(?: [~%]\S*)+ (?:&\*|resetchannels) )")
+_SAVED_STAR: Final = re.compile(rb"(?:(?<= )|(?<= \())~\*(?=(?: [~%]\S*)+ (?:&\*|resetchannels) )")
 
 
 @attrs.define(eq=False)
