@@ -419,3 +419,16 @@ def test_a_successor_restarts_without_keys_from_a_file_that_ends_after_its_last_
     assert successor.server.replication.recovery.torn_id
     system.world.run(2000)
     assert check(load) == {Reason.OLDER_PRIMARY}
+
+
+def test_a_shard_need_not_go_on_with_a_successor_whose_promotion_was_outdated(simulate):
+    """`Conditions.can_lead()` sees the former primary's new epoch. The successor lacks the writes since then."""
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
+    load, (primary, replica) = loaded(system), system.shards[0]
+    system.world.cut([replica], [*system.nodes, load.machine])
+    demand(system, replica, "CLUSTER", "FAILOVER", "TAKEOVER")
+    assert load.conditions.can_lead(replica)
+    primary.kill()
+    primary.start()
+    system.expect(lambda: primary.is_ready and primary.state.myself.config_epoch > 1000, "the renewed claim")
+    assert not load.conditions.can_lead(replica)

@@ -106,7 +106,10 @@ class Conditions:
     def can_lead(self, node: SimulatedNode) -> bool:
         """Return whether a shard must go on with this node. Any other could destroy the only copy of its data."""
         if node.is_primary:
-            return self.is_leader(node)
+            # If nobody has heard of its promotion, the former primary may have renewed its claim and taken writes.
+            rivals = [each for each in self._system.shard_of(node) if self._system.shape.shards and each.is_primary]
+            is_outdated = any(each.state.myself.config_epoch > node.state.myself.config_epoch for each in rivals)
+            return self.is_leader(node) and not is_outdated
         if not self._system.shape.has_files:
             # A cache heals by itself, with any replica that its shard has had.
             return node.has_run and node.server.role.is_replica and node in self._copies
