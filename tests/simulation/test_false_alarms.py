@@ -432,3 +432,17 @@ def test_a_shard_need_not_go_on_with_a_successor_whose_promotion_was_outdated(si
     primary.start()
     system.expect(lambda: primary.is_ready and primary.state.myself.config_epoch > 1000, "the renewed claim")
     assert not load.conditions.can_lead(replica)
+
+
+def test_a_primary_that_has_lost_all_writes_and_has_handed_over_is_no_copy(simulate):
+    """`Conditions.has_copy()` counts it only after its synchronization. Until then, its shard needs the successor."""
+    system = simulate(Deployment(shards=2, mode="async", appendfsync="no"))
+    load, (primary, replica) = loaded(system), system.shards[0]
+    replica.job_s = (2, 2)
+    primary.lose_power(loses_all_unsynced=True)
+    primary.start()
+    system.expect(lambda: primary.is_ready and primary.server.role.is_replica, "the handover")
+    assert not load.conditions.has_copy(primary)
+    system.wait_until_whole()
+    system.world.run(100)
+    assert load.conditions.has_copy(primary)

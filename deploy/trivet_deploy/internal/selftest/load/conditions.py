@@ -131,6 +131,9 @@ class Conditions:
             self._leaders = self._leaders.difference(self._system.shard_of(node)) | {node}
         elif step == "role: a primary has become a replica":
             self._followers.pop(node, None)
+            if self._system.shape.shards and not node.server.replication.history.offset:
+                # It has restarted without any write of its shard.
+                self._copies.discard(node)
         elif step == "full synchronization: the replica has replaced its data":
             # The link may have ended during the load, and the snapshot can have any age.
             self._followers[node] = node.server, _NEVER
