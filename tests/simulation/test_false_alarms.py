@@ -446,3 +446,20 @@ def test_a_primary_that_has_lost_all_writes_and_has_handed_over_is_no_copy(simul
     system.wait_until_whole()
     system.world.run(100)
     assert load.conditions.has_copy(primary)
+
+
+@pytest.mark.parametrize("is_stalled", [False, True])
+def test_a_forced_failover_counts_from_when_a_stalled_node_can_read_the_command(simulate, is_stalled):
+    """`Losses` moves the time of the command along with the stall, and no further."""
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
+    load, (primary, replica) = loaded(system), system.shards[0]
+    if is_stalled:
+        replica.pause()
+    system.world.cut([replica], [primary])
+    sent_ms = system.world.now_ms
+    system.ask(replica, "CLUSTER", "FAILOVER", "TAKEOVER", limit_ms=20_000)
+    system.world.run(10_000)
+    assert (system.forced_ms[replica] > sent_ms + 9000) == is_stalled
+    replica.resume()
+    system.expect(lambda: replica.is_primary, "the takeover")
+    assert check(load) == {Reason.FORCED}

@@ -61,6 +61,11 @@ class Conditions:
             return False
         return self._world.now_ms - self._disturbed_ms.get(node, _NEVER) >= SETTLED_MS
 
+    def is_stalled(self, server: SimulatedServer) -> bool:
+        """Return whether a server's process exists, but is paused or waits for its disk."""
+        host = server.host
+        return host is not None and (not server.is_running or host.syncs_until_us > self._world.scheduler.now_us)
+
     def has_had_fault(self, servers: Iterable[SimulatedServer], since_ms: float) -> bool:
         return any(self._has_fault(each) or self._fault_ms.get(each, _NEVER) >= since_ms for each in servers)
 
@@ -216,7 +221,7 @@ class Conditions:
         disk = server.storage
         if not server.is_running or disk.write_error or disk.sync_error or disk.sync_ms > _SAMPLE_MS:
             return True
-        if server.host is not None and server.host.syncs_until_us > self._world.scheduler.now_us:
+        if self.is_stalled(server):
             return True
         if isinstance(server, SimulatedNode) and (server.script_ms or not server.is_ready):
             return True

@@ -211,6 +211,10 @@ class Losses:
         self._follow_promotions()
         self._excuse_older_primaries()
         self._end_replacements()
+        for node, sent_ms in self._system.forced_ms.items():
+            # A stalled node reads an operator's command only when it runs again.
+            if self._world.now_ms - sent_ms < 2 * _SAMPLE_MS and self._conditions.is_stalled(node):
+                self._system.forced_ms[node] = self._world.now_ms
         if not self._system.shape.has_files:
             self._excuse_empty_caches()
         for move, excuse in self._interrupted.items():
