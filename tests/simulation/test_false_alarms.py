@@ -463,3 +463,18 @@ def test_a_forced_failover_counts_from_when_a_stalled_node_can_read_the_command(
     replica.resume()
     system.expect(lambda: replica.is_primary, "the takeover")
     assert check(load) == {Reason.FORCED}
+
+
+@pytest.mark.xfail(strict=True, reason="the check excuses an unheard successor's writes only if it loses its role")
+def test_a_successor_that_is_cut_off_during_a_move_may_lose_its_writes_to_that_slot(simulate):
+    """The successor and the move's target both serve the slot, so one of them must lose (number 7 of the losses)."""
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
+    load, ((source, successor), (target, _), _) = loaded(system), system.shards
+    slot = load.slots[0]
+    system.world.cut([successor], system.nodes)
+    demand(system, successor, "CLUSTER", "FAILOVER", "TAKEOVER")
+    demand(system, source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target.state.myself.id)
+    system.expect(lambda: not source.claims(slot), "the move")
+    source.kill()
+    system.world.run(500)
+    assert check(load, source) <= {Reason.FORCED, Reason.UNHEARD, Reason.SHARED_EPOCH}
