@@ -183,3 +183,25 @@ def test_a_primary_keeps_its_announced_epoch_although_another_one_announces_a_gr
     assert primary.state.renewal_epoch < primary.state.current_epoch
     primary.pause()
     check_that_the_heir_keeps_the_slots(system, primary, heir)
+
+
+@pytest.mark.xfail(
+    strict=True, reason="a primary does not renew its claim after a forced election that nobody hears of"
+)
+def test_the_primary_keeps_its_writes_if_the_winner_of_a_forced_election_dies_before_it_announces_that(simulate):
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async", appendfsync="always"))
+    primary, replica = system.shards[0]
+
+    def kill(node, reached):
+        if reached == "election: a new primary has saved its claim, and has not announced it":
+            node.kill()
+
+    system.world.step_watchers.append(kill)
+    system.ask(replica, "CLUSTER", "FAILOVER", "FORCE")
+    system.expect(lambda: not replica.is_up, "the election")
+    system.world.run(10_000)
+    assert system.call(primary, "SET", "b", "kept") == b"OK"
+    system.heal()
+    system.wait_until_whole()
+    (owner,) = [node for node in system.shards[0] if node.is_primary]
+    assert system.call(owner, "GET", "b") == b"kept"
