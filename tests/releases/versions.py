@@ -30,6 +30,7 @@ COMMITS = {
     "0.7": "6fdf364a",
     "0.8": "4b394ba2",
     "0.9": "ffc16d86",
+    "0.10": "dbad8629",
 }
 RELEASES = tuple(COMMITS)
 # git ignores this directory.
