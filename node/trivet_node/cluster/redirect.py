@@ -9,7 +9,7 @@ from trivet_node.clients.client import CLUSTER_ASKING, CLUSTER_READONLY, Client
 from trivet_node.cluster.endpoint import client_endpoint
 from trivet_node.cluster.nodes import ClusterNode
 from trivet_node.cluster.state import ClusterState
-from trivet_node.command import ASKING, MAY_REPLICATE, WRITE
+from trivet_node.command import ASKING, MAY_REPLICATE, WRITE, Command
 from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors
 from trivet_wire.slots import key_slot
@@ -38,6 +38,32 @@ def redirection(
         return moved(state, client, slot, owner)
     is_migrating = slot in state.table.migrating and not migrates
     return _migrating_slot_error(state, client, slot, keys, flags) if is_migrating else None
+
+
+def database_refusal(
+    state: ClusterState, client: Client, keys: list[bytes], command: Command, arguments: list[bytes]
+) -> bytes | None:
+    """Return the error for a request that reaches into another database while the slot of `keys` moves key by key.
+
+    redirection() sees only the client's database. And the mover goes through the databases one by one, so a key that
+    enters an emptied one would vanish with the slot.
+    """
+    if not keys or not (state.table.migrating or state.table.importing):
+        return None
+    slot = key_slot(keys[0])
+    if slot not in state.table.migrating and not _is_importing(state, slot):
+        return None
+    named = _named_databases(command, arguments)
+    if command.name == "exec":
+        named = [index for queued in client.queued for index in _named_databases(queued.command, queued.arguments)]
+    own = b"%d" % client.database.index
+    return errors.TRY_AGAIN if any(index != own for index in named) else None
+
+
+def _named_databases(command: Command, arguments: list[bytes]) -> list[bytes]:
+    if command.name == "copy":
+        return [arguments[at + 1] for at in range(3, len(arguments) - 1) if arguments[at].upper() == b"DB"]
+    return arguments[-1:] if command.name in ("move", "select") else []
 
 
 def copy_for_redirection(state: ClusterState) -> ClusterState:

@@ -22,7 +22,7 @@ from trivet_node.clients.client import (
     Client,
 )
 from trivet_node.clients.memory import queue_bytes
-from trivet_node.cluster.redirect import channel_redirection, redirection
+from trivet_node.cluster.redirect import channel_redirection, database_refusal, redirection
 from trivet_node.command import (
     ALLOW_BUSY,
     DENYOOM,
@@ -125,7 +125,8 @@ def _redirected(server: Server, client: Client, command: Command, arguments: lis
     keys = keys_of(client, command, arguments)
     if command.uses_shard_channels or (command.name == "exec" and _has_only_channels(client)):
         return channel_redirection(machine.state, client, keys)
-    return redirection(machine.state, client, keys, flags, command.name == "migrate")
+    refusal = redirection(machine.state, client, keys, flags, command.name == "migrate")
+    return refusal or database_refusal(machine.state, client, keys, command, arguments)
 
 
 def _has_only_channels(client: Client) -> bool:

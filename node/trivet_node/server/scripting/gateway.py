@@ -10,7 +10,7 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from trivet_node.clients.client import CLUSTER_ASKING, CLUSTER_READONLY, PRIMARY, RESTRICTED, TRACKING, Client
-from trivet_node.cluster.redirect import redirection
+from trivet_node.cluster.redirect import database_refusal, redirection
 from trivet_node.command import (
     DENYOOM,
     MAY_REPLICATE,
@@ -365,4 +365,4 @@ class ScriptGateway(Gateway):
             if self._slot not in (_NO_SLOT, slot):
                 return _CROSS_SLOT
             self._slot = slot
-        return None
+        return database_refusal(state, self.client, keys, command, arguments)

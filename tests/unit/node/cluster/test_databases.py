@@ -115,3 +115,50 @@ def test_setslot_refuses_slots_whose_keys_redis_cli_would_not_move(node: TestClu
     node.run("SELECT 2")
     node.run("SET a v")
     assert str(node.run(request)).startswith(f"ERR Slot {SLOT_OF_A} has keys in other databases than 0")
+
+
+CROSSINGS = [
+    "MOVE {a}k 1",
+    "COPY {a}k {a}k DB 1",
+    "copy {a}k {a}k replace db 1",
+    "MULTI\r\nMOVE {a}k 1\r\nEXEC",
+    "MULTI\r\nSELECT 1\r\nSET {a}k other\r\nEXEC",
+]
+
+
+@pytest.mark.parametrize("lines", CROSSINGS)
+def test_no_key_enters_another_database_of_a_slot_that_moves_key_by_key(node: TestClusterNode, lines: str) -> None:
+    """The mover may have emptied that database already, so the key would vanish with the slot."""
+    node.run("SET {a}k v")
+    assert node.run(f"CLUSTER SETSLOT {SLOT_OF_A} MIGRATING {node.other.id}") == b"OK"
+    assert any(str(reply).startswith("TRYAGAIN") for reply in node.first.run_all(lines))
+    assert [database.size for database in node.keyspace.used_databases() if database.size] == [1]
+    assert node.keyspace.database(0).size == 1
+
+    assert node.run(f"CLUSTER SETSLOT {SLOT_OF_A} STABLE") == b"OK"
+    node.run("SELECT 0")
+    node.first.run_all(lines)
+    assert node.keyspace.database(1).size == 1
+
+
+def test_a_script_takes_no_key_to_another_database_of_a_moving_slot(node: TestClusterNode) -> None:
+    node.run("SET {a}k v")
+    node.run(f"CLUSTER SETSLOT {SLOT_OF_A} MIGRATING {node.other.id}")
+    assert node.call("EVAL", "return redis.call('MOVE', KEYS[1], 1)", 1, "{a}k").startswith("TRYAGAIN")
+    assert node.run("GET {a}k") == b"v"
+
+
+def test_an_importing_node_takes_no_key_to_another_database() -> None:
+    """The source may still have a key of that name there, whose move would then fail or overwrite it."""
+    node = TestClusterNode(Config(cluster_databases=4))
+    node.assign_slots(0, ALL_SLOTS)
+    node.run(f"CLUSTER SETSLOT {SLOT_OF_A} IMPORTING {node.other.id}")
+    replies = node.first.run_all("ASKING\r\nSET {a}k v\r\nASKING\r\nMOVE {a}k 1")
+    assert replies[:3] == [b"OK"] * 3
+    assert replies[3].startswith("TRYAGAIN")
+
+
+def test_a_copy_within_one_database_runs_while_its_slot_moves(node: TestClusterNode) -> None:
+    node.first.run_all("SET {a}k v\r\nSET {a}db old")
+    node.run(f"CLUSTER SETSLOT {SLOT_OF_A} MIGRATING {node.other.id}")
+    assert node.run("COPY {a}db {a}k DB 0 REPLACE") == 1
