@@ -24,7 +24,6 @@ from trivet_node.cluster.nodes import (
     Introduction,
     format_flags,
     is_id,
-    new_id,
     parse_flags,
 )
 from trivet_node.cluster.open_slots import format_marks, parse_mark
@@ -130,6 +129,8 @@ def _assemble(
     state = ClusterState(options, random, own[0])
     state.restored = True
     state.unconfirmed_since_ms = 0
+    # Redis 7.0 writes none. A shard then takes its primary's ID, so that all nodes agree without a message.
+    lacks_shard_ids = not own[0].shard_id
     for node, slots in nodes:
         if node.id in state.nodes and node is not own[0]:
             raise ConfigFileError(f"node {node.id} appears twice")
@@ -140,9 +141,8 @@ def _assemble(
             state.predecessor_id = node.id
         if node.metadata.pop(_UNMET, ""):
             node.introduction = Introduction.DUE
-        if not node.shard_id:
-            # Redis 7.0 writes no shard IDs.
-            node.shard_id = new_id(random) if node is own[0] else ""
+        if lacks_shard_ids:
+            node.shard_id = node.primary_id or node.id
         if slots:
             state.table.assign(slots, node)
     state.current_epoch = max([epochs[0], *[node.config_epoch for node, _ in nodes]])

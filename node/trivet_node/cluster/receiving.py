@@ -38,7 +38,7 @@ from trivet_node.cluster.membership import (
 from trivet_node.cluster.messages import Message, MessageError, NodeRecord, decode_message
 from trivet_node.cluster.nodes import FAIL, MEET, NEVER, NO_ADDRESS, PFAIL, PRIMARY, REPLICA, ClusterNode, Introduction
 from trivet_node.cluster.open_slots import copy_from_primary
-from trivet_node.cluster.state import ANNOUNCE_SOON, SAVE, ClusterState, Link
+from trivet_node.cluster.state import ANNOUNCE, ANNOUNCE_SOON, SAVE, ClusterState, Link
 
 _REPLICA_REQUESTS: Final = (messages.AUTH_REQUEST, messages.MANUAL_START)
 
@@ -203,7 +203,7 @@ def _handle_heartbeat(
     if lost := reopened_imports.follow_heartbeat(state, sender, record):
         give_up(state, sender, lost)
     if state.myself.primary_id == sender.id:
-        copy_from_primary(state, record.migrating, record.importing)
+        _follow_primary(state, sender, record)
     collisions.resolve(state, sender, record)
     search_transport.compare_digest(state, sender, record.search_digest)
     _handle_gossip(state, sender, message, event.peer_host)
@@ -213,6 +213,14 @@ def _handle_heartbeat(
         versions.learn(state, link, sender, record.kinds)
         if confirmation.is_under_way(state):
             confirmation.send_request(state, sender)
+
+
+def _follow_primary(state: ClusterState, primary: ClusterNode, record: NodeRecord) -> None:
+    """Take the open slots and the shard ID of this replica's primary."""
+    copy_from_primary(state, record.migrating, record.importing)
+    if primary.slots and primary.shard_id not in ("", state.myself.shard_id):
+        state.myself.shard_id = primary.shard_id
+        state.todo |= SAVE | ANNOUNCE
 
 
 def _send_pong(state: ClusterState, link: Link, sender: ClusterNode | None, message: Message, event: Received) -> None:
