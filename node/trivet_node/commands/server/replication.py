@@ -37,6 +37,7 @@ from trivet_node.server.persistence import aof
 from trivet_node.server.replication import divergence, sync
 from trivet_node.server.replication.replica import require_loaded
 from trivet_node.server.replication.wait import AofWait, ReplicaWait, request_acknowledgements
+from trivet_node.server.scripting.running import gateway_of
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_node.server.synchronous import handshake as sync_handshake
@@ -414,9 +415,13 @@ def waitaof(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def _adopt_writes_of_caller(server: Server, client: Client) -> None:
-    """Let the client of a script ask about the writes that the script's caller has made before it."""
-    caller = server.caller
-    if caller is not None and server.scripts.is_running():
+    """Let a client inside a script or a transaction ask about all writes that its caller has made so far."""
+    caller = gateway_of(server).caller if server.scripts.is_running() else None
+    if server.propagation.has_write and server.propagation.has_effects():
+        # These writes reach the stream and the file only at the end of the script or transaction.
+        client.write_offset = server.replication.history.offset + 1
+        client.aof_write = server.aof.next_write
+    elif caller is not None:
         client.write_offset = caller.write_offset
         client.aof_write = caller.aof_write
 
