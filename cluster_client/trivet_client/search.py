@@ -41,6 +41,7 @@ _WORD: Final = re.compile(r"[0-9A-Za-z_\x80-\U0010ffff]+")
 # In a document, a backslash protects the next character, and control characters other than a tab separate nothing.
 _INDEXED_WORD: Final = re.compile(r"(?:[^\t -/:-@\[-^`{-~]|\\.?)+", re.DOTALL)
 _ESCAPE: Final = re.compile(r"\\(.?)", re.DOTALL)
+_LINE_BREAK: Final = re.compile(r"[\n-\r\x85\u2028\u2029]")
 _INVISIBLE: Final = re.compile(r"[\x00-\x1f\x7f]")
 # The syntax has no empty query. A text contains this word only if it has the backslash, too.
 _NO_WORD: Final = r"\?"
@@ -211,23 +212,22 @@ def escape_tag(text: str) -> str:
 def escape_words(text: str, match: Literal["all", "any", "phrase"] = "all") -> str:
     """Return a query for the words of a text: `f"@title:{escape_words(question)}"`.
 
-    No character acts as syntax, and the query finds a document with this text. In a document, a line break joins two
-    words, and a backslash makes the next character a part of its word. The query also finds documents that have spaces
-    in these places. A text without words finds nothing, and an index ignores its stop words.
+    No character acts as syntax, and the query finds a document with this text. In a document, a backslash makes the
+    next character a part of its word, and on Redis a line break joins two words. The query also finds documents that
+    have spaces in these places. A text without words finds nothing, and an index ignores its stop words.
     """
     form, separator = {"all": ("({})", " "), "any": ("({})", "|"), "phrase": ('"{}"', " ")}[match]
-    indexed, plain = _indexed_words(text), _WORD.findall(text)
+    lines = _LINE_BREAK.split(text.partition("\0")[0])
+    on_redis, on_trivet = _indexed_words(text), [word for line in lines for word in _indexed_words(line)]
+    readings = list(dict.fromkeys(map(tuple, (on_redis, on_trivet, _WORD.findall(text)))))
     if match == "any":
-        known = set(indexed)
-        readings = [indexed + [word for word in plain if word not in known]]
-    else:
-        readings = [indexed] if indexed == plain else [indexed, plain]
+        readings = [tuple(dict.fromkeys(word for words in readings for word in words))]
     queries = [form.format(separator.join(words)) for words in readings if words] or [form.format(_NO_WORD)]
     return queries[0] if len(queries) == 1 else f"({'|'.join(queries)})"
 
 
 def _indexed_words(text: str) -> list[str]:
-    """Return the words that a server makes of a document with this text, escaped for a query. A NUL ends the text."""
+    """Return the words that Redis makes of a document with this text, escaped for a query. A NUL ends the text."""
     words = [_ESCAPE.sub(r"\1", word) for word in _INDEXED_WORD.findall(text.partition("\0")[0])]
     visible = [_INVISIBLE.sub("", word) for word in words]
     return [_PUNCTUATION_OR_SPACE.sub(r"\\\g<0>", word) for word in visible if word]

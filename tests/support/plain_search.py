@@ -254,7 +254,7 @@ def _words(text: str) -> list[str]:
     words = [""]
     is_escaped = False
     for letter in _lower(text):
-        if letter in _SEPARATORS and not is_escaped:
+        if letter in "\n\v\f\r\x85\u2028\u2029" or (letter in _SEPARATORS and not is_escaped):
             words.append("")
         elif letter >= " " and letter != "\x7f" and (letter != "\\" or is_escaped):
             words[-1] += letter

@@ -1,7 +1,7 @@
 """Splits text into words and tags, as RediSearch does, and finds the stem of a word.
 
-Spaces, tabs and ASCII punctuation other than `_` separate words, unless a backslash stands before them. Other control
-characters, such as line breaks, vanish and separate nothing. A NUL ends the text. So no word has a control character.
+Spaces, tabs and ASCII punctuation other than `_` separate words, unless a backslash stands before them. Line breaks
+always do, unlike in RediSearch. Other control characters vanish, and a NUL ends the text. So no word has one.
 """
 
 import re
@@ -19,11 +19,12 @@ STEMMED_BYTES_MIN: Final = 4
 STEMMER_LINE: Final = "3.1"
 
 _BACKSLASH: Final = 92
-_SEPARATORS: Final = b" \t,./(){}[]:;~!@#$%^&*-=+|'`\"<>?"
-_CONTROLS: Final = bytes([*range(9), *range(10, 32), 127])
+_SEPARATORS: Final = b" \t\n\v\f\r,./(){}[]:;~!@#$%^&*-=+|'`\"<>?"
+_CONTROLS: Final = bytes([*range(9), *range(14, 32), 127])
+_UNICODE_LINE_BREAK: Final = re.compile("\x85|\u2028|\u2029".encode())
 _TO_SPACES: Final = bytes.maketrans(_SEPARATORS, b" " * len(_SEPARATORS)).lower()
-_WORD: Final = re.compile(rb"(?:[^%s\\]++|\\.?)++" % re.escape(_SEPARATORS), re.DOTALL)
-_WORD_OF_PHRASE: Final = re.compile(rb"(?:[^%s\\]++|\\.?)++" % re.escape(_SEPARATORS.replace(b"$", b"")), re.DOTALL)
+_WORD: Final = re.compile(rb"(?:[^%s\\]++|\\[^\n-\r]?)++" % re.escape(_SEPARATORS))
+_WORD_OF_PHRASE: Final = re.compile(rb"(?:[^%s\\]++|\\[^\n-\r]?)++" % re.escape(_SEPARATORS.replace(b"$", b"")))
 _ESCAPE: Final = re.compile(rb"\\(.?)", re.DOTALL)
 _STEMMERS: Final[dict[bytes, Any]] = {}
 
@@ -32,7 +33,7 @@ def split_words(text: bytes) -> list[bytes]:
     """Return the words of a document in lower case, with any stop words."""
     text = _before_nul(text)
     if not text.isascii():
-        text = lower_case(text)
+        text = _UNICODE_LINE_BREAK.sub(b"\n", lower_case(text))
     if _BACKSLASH in text:
         return _without_escapes(_WORD.findall(text.lower()))
     return text.translate(_TO_SPACES, _CONTROLS).split()

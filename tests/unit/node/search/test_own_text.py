@@ -15,7 +15,7 @@ PIECES = [
     *" \t\n\r\x00\x01\x0b\x7f\\\\   ",
     *("\r\n", "\n\n", "\n# ", "\n- ", "```py\n", "**", "[a](b.md)", "| --- |", "\\*", "\\ ", "C:\\dir", "$v", "=>"),
     *(" the ", " of ", " a ", "The", "Bank", "bank", "running", "ismissing", "KNN", "w", "inf", "7", "1e5", "-1.5"),
-    *("É", "ΟΔΟΣ", "İ", "ß", "語", "\u00a0", "\u2028", "🙂"),
+    *("É", "ΟΔΟΣ", "İ", "ß", "語", "\u00a0", "\x85", "\u2028", "🙂"),
 ]
 MATCHES = ("phrase", "all", "any")
 
@@ -62,5 +62,17 @@ def test_a_phrase_skips_stop_words_and_no_others(dialect):
 def test_a_line_break_in_a_question_also_stands_for_a_space(match):
     node = indexed(["green\ntea", "green tea", "black coffee"])
     assert found(node, "@t:" + escape_words("green\ntea", match)) == {0, 1}
-    # The index keeps the tokens of Redis.
-    assert found(node, "greentea") == {0}
+
+
+@pytest.mark.parametrize("before", ["", "C:\\\\dir ", "é "], ids=["plain", "escapes", "beyond ASCII"])
+@pytest.mark.parametrize("line_break", ["\n", "\r\n", "\r", "\v", "\f", "\\\n", "\x85", "\u2028", "\u2029"])
+def test_a_line_break_separates_words(before, line_break):
+    node = indexed([f"{before}green{line_break}tea", f"{before}black tea{line_break}", f"{line_break}green coffee"])
+    assert found(node, "tea") == {0, 1}
+    assert found(node, "green") == {0, 2}
+    assert found(node, '"green tea"') == {0}
+    assert found(node, "greentea") == set()
+
+
+def test_a_query_also_has_the_words_that_redis_indexes():
+    assert "greentea" in escape_words("green\ntea")

@@ -116,7 +116,7 @@ def test_every_language_has_a_stemmer_and_takes_any_bytes(language: bytes) -> No
         answer([index], View({}.get), [b"FT.SEARCH", b"index", word])[0]
         for word in (b"caf\xe9s", b"\xff\xfeing", b"linebreak", b"line", b"unseen")
     ]
-    assert totals == [1, 1, 1, 0, 0]
+    assert totals == [1, 1, 0, 1, 0]
 
 
 @pytest.mark.parametrize(
