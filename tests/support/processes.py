@@ -38,6 +38,8 @@ HOST: Final = "127.0.0.1"
 TRIVET: Final = [sys.executable, "-m", "trivet_deploy.cli"]
 START_TIMEOUT_S: Final = 60.0
 STOP_TIMEOUT_S: Final = 10.0
+# No files, and Redis' policy for a test that switches the append-only file on. So both kinds of servers behave alike.
+LIKE_REDIS: Final = ("--save", "", "--appendfsync", "everysec")
 
 # `trivet up --port 0` uses those from 14000, and its reservations end with the command.
 _LOWEST_PORT: Final = 10000
@@ -276,7 +278,7 @@ def start_server(
     """
     port = free_port() if port is None else port
     place = directory / str(port)
-    command = [*program, "--port", str(port), "--bind", HOST, "--dir", str(place), "--save", "", *options]
+    command = [*program, "--port", str(port), "--bind", HOST, "--dir", str(place), *LIKE_REDIS, *options]
     server = kind(command, port, place)
     server.start()
     return server

@@ -23,7 +23,9 @@ class BusNode(TestNode):
     __test__ = False
 
     def __init__(self, number: int) -> None:
-        super().__init__(Config(cluster_enabled=True, cluster_databases=2), seed=number, monotonic_ms=1000)
+        super().__init__(
+            Config(cluster_enabled=True, cluster_databases=2, appendfsync="everysec"), seed=number, monotonic_ms=1000
+        )
         self.number = number
         self.is_up = True
         cluster.join(self.server, "")

@@ -112,8 +112,10 @@ class _Loader:
                 raise ConfigError(_fatal(place + str(error)), source) from error
 
     def finish(self) -> None:
-        """Check the configuration as a whole."""
+        """Complete and check the configuration as a whole."""
         config = self.config
+        if self.given.isdisjoint(("save", "appendonly")):
+            config.appendonly = True
         if config.cluster_enabled and config.replicaof is not None:
             raise ConfigError(_fatal("replicaof directive not allowed in cluster mode"))
         if config.replication_mode == "sync" and sync_conflict(config):

@@ -39,7 +39,7 @@ def rewrite(text: str, config: Config, every: bool = False, users: Sequence[str]
             fresh = row.kind.lines(row.name, value) or [f"{row.name} no one"]
             if row.name == "save" and value:
                 fresh.insert(0, 'save ""')
-        elif own or value != row.default or every:
+        elif own or value != row.default or every or (row.name == "appendonly" and not _names_save(places, config)):
             # An empty string needs no line.
             fresh = row.kind.lines(row.name, value) if value != "" else []
         else:
@@ -55,6 +55,11 @@ def rewrite(text: str, config: Config, every: bool = False, users: Sequence[str]
     if added and GENERATED_MARK not in lines:
         lines += ["", GENERATED_MARK]
     return "".join([line + "\n" for line in _without_blank_runs(lines) + added])
+
+
+def _names_save(places: dict[str, list[int]], config: Config) -> bool:
+    """Return whether the new text has a line `save`. Without one, a missing line `appendonly` means yes."""
+    return "save" in places or "save" in config.included_values or config.save != SETTINGS["save"].default
 
 
 def _replace_users(lines: list[str], users: list[str]) -> list[str]:

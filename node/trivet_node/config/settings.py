@@ -237,11 +237,11 @@ class Config:
         Choice("no", "yes", "clients"), "no", no_effect_reason=_CHECKS_ALL, fixed_value="yes"
     )
 
-    # The append-only file.
+    # The append-only file. load_config() switches it on if neither `save` nor `appendonly` is given.
     appendonly: bool = setting(_YES_NO, False)
     appendfilename: str = setting(_plain_file_name("appendfilename"), "appendonly.aof", mutable=False)
     appenddirname: str = setting(_plain_file_name("appenddirname"), "appendonlydir", mutable=False)
-    appendfsync: str = setting(Choice("everysec", "always", "no"), "everysec")
+    appendfsync: str = setting(Choice("everysec", "always", "no"), "always")
     no_appendfsync_on_rewrite: bool = setting(_YES_NO, False)
     auto_aof_rewrite_percentage: int = setting(_NATURAL, 100)
     auto_aof_rewrite_min_size: int = setting(_BYTES, 64 * _MB)

@@ -267,7 +267,7 @@ def test_rewrite_twice_is_rewrite_once() -> None:
 
 
 def test_rewrite_uses_todays_names_for_aliases() -> None:
-    config = load("slave-read-only no")
-    assert rewrite("slave-read-only yes\n", config) == "replica-read-only no\n"
+    config = load("appendonly no\nslave-read-only no")
+    assert rewrite("appendonly no\nslave-read-only yes\n", config) == "appendonly no\nreplica-read-only no\n"
     config.replica_read_only = True
-    assert rewrite("slave-read-only no\n", config) == "replica-read-only yes\n"
+    assert rewrite("appendonly no\nslave-read-only no\n", config) == "appendonly no\nreplica-read-only yes\n"

@@ -14,8 +14,8 @@ from trivet_node.server.persistence.aof_loading import AofLoader
 from trivet_node.server.replication.replica import link_connected
 
 
-def node_with_aof(**settings: object) -> TestNode:
-    node = TestNode(Config(appendonly=True, enable_debug_command="yes", **settings))
+def node_with_aof(appendfsync: str = "everysec", **settings: object) -> TestNode:
+    node = TestNode(Config(appendonly=True, appendfsync=appendfsync, enable_debug_command="yes", **settings))
     aof.started(node.server, 0, 0)
     return node
 

@@ -24,7 +24,7 @@ async def until(condition):
 async def server(tmp_path, monkeypatch, nursery):
     """A node in this process, without listening sockets."""
     monkeypatch.chdir(tmp_path)
-    node = Node(NodeProcess(SystemHost()), Config(appendonly=True, save=()))
+    node = Node(NodeProcess(SystemHost()), Config(appendonly=True, appendfsync="everysec", save=()))
     nursery.start_soon(node.run)
     await until(lambda: node.server.aof.is_recording() and not node.server.aof.is_syncing)
     await trio.testing.wait_all_tasks_blocked()

@@ -20,7 +20,7 @@ class Pair:
         self.primary, self.replica = ReplicationNode("a"), ReplicationNode("b")
         self.link = synchronized(self.replica, self.primary, step=1 << 20)
         for node in (self.primary, self.replica):
-            node.run("CONFIG SET appendonly yes")
+            node.run("CONFIG SET appendonly yes appendfsync everysec")
             aof.rewrite_ended(node.server, True)
         self.server = self.primary.server
         self.held = self.server.held_replies
