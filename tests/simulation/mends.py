@@ -75,7 +75,8 @@ class Mend:
         facts = {plan.shape.mode, ("one primary", "one shard", "shards")[min(2, plan.shape.shards)], *plan.workloads}
         facts |= {fact for fault in plan.faults for fact in (fault.kind, f"{fault.kind} at {fault.step}")}
         facts |= {f"lasting {fault.kind}" for fault in plan.faults if fault.is_permanent}
-        is_plain = len(plan.faults) <= 5 and plan.shape.shipped is None and "large values" not in facts
+        count = len(plan.faults) - ("ordinary disks" in facts)
+        is_plain = count <= 5 and plan.shape.shipped is None and "large values" not in facts
         facts |= {"plain" if is_plain else "not plain"}
         facts |= {"sentinels" if plan.shape.sentinels else "no sentinels", f"{plan.shape.replicas} replicas"}
         facts |= {f"{plan.shape.shards} shards", "files" if plan.shape.has_files else "no files"}

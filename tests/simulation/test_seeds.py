@@ -51,7 +51,8 @@ def seeds_of(kind):
 
 
 def has_slow_steps(plan):
-    return any(fault.effect.__module__ == much_data.__name__ for fault in plan.faults)
+    effects = {fault.effect for fault in plan.faults} - {much_data.ordinary_disks}
+    return any(effect.__module__ == much_data.__name__ for effect in effects)
 
 
 @functools.cache
@@ -104,6 +105,12 @@ def test_a_move_may_wait_for_a_lost_target_only_until_its_timeout_and_without_ho
 
 def test_the_quick_seeds_have_each_topology_in_each_mode():
     assert set(map(kind_of, range(1000))) == set(KINDS)
+
+
+def test_two_thirds_of_the_seeds_run_the_default_and_the_others_each_other_policy():
+    counts = Counter((plan.shape.mode, plan.shape.appendfsync) for plan in map(plan_of, range(1000)))
+    assert 620 < counts["sync", "always"] < 710
+    assert set(counts) == set(itertools.product(("sync", "async"), ("always", "everysec", "no"))) | {("async", "")}
 
 
 def test_seeds_draw_each_shipped_configuration():

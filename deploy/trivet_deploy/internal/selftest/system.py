@@ -62,6 +62,11 @@ class Deployment:
         return self.configuration.shape.down_after_ms // DOWN_AFTER_MS
 
     @property
+    def is_default(self) -> bool:
+        """Whether the nodes replicate and fsync as they do for a user who chooses nothing."""
+        return (self.mode, self.appendfsync) == ("sync", "always")
+
+    @property
     def has_files(self) -> bool:
         return bool(self.appendfsync or self.settings.get("save", True))
 

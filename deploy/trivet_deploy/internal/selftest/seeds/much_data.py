@@ -28,6 +28,8 @@ STEPS_MS: Final = {
     (16_000, 70_000): 4,
     (180_000, 190_000): 1,
 }
+# An fsync of a fast SSD, of a network volume, and of a spinning disk.
+_ORDINARY_FSYNCS_MS: Final = (1, 2, 5, 10, 20)
 # A slot move sends each such value in a request of its own. Together they exceed the usual replication backlog.
 _VALUE_BYTES: Final = 256 * 1024
 _VALUES: Final = 5
@@ -72,6 +74,14 @@ def slow_transfers(strike: Strike) -> bool:
         strike.system.world.network.byte_us = transfer_ms * US_PER_MS / (_VALUES * _VALUE_BYTES)
 
     return _slow_down(strike, "the transfer of a slot's large values", impose)
+
+
+def ordinary_disks(strike: Strike) -> bool:
+    """Each fsync of each server takes some milliseconds, so that other faults strike in the middle of one."""
+    for server in strike.system.servers:
+        server.storage.sync_ms = strike.random.choice(_ORDINARY_FSYNCS_MS)
+        strike.tell(f"needs {server.storage.sync_ms} ms for each fsync", server)
+    return True
 
 
 def slow_fsyncs(strike: Strike) -> bool:

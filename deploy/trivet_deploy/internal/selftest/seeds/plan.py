@@ -6,6 +6,9 @@ faults at random times. Each fault has its own seed, so it stays much the same w
 Every third seed is an operator's day instead: a few chores and mishaps that follow each other in one shard, with fewer
 faults around them. It lasts until the servers that it has stopped are back.
 
+Two in three plans run the default: synchronous replication with `appendfsync always`. Each of their writes waits for
+disks, so most of them have disks that take their time. The other plans draw another mode or another fsync policy.
+
 Two in three plans with synchronous replication also get sessions, and further faults at the steps of their receipts.
 In some plans, work takes time during the faults, or the nodes have much data. Some end with heavy work for the healed
 system. Half of the plans that fit a shipped configuration run with its settings, and not with the short timeouts of the
@@ -31,6 +34,7 @@ from trivet_wire.host.steps import declared_steps
 
 FAULTS_MS: Final = 5000
 _MUCH_DATA_CHANCE: Final = 0.08
+_DEFAULT_CHANCE: Final = 2 / 3
 
 Effect = Callable[[Strike], bool]
 
@@ -228,8 +232,13 @@ class SeedPlan:
 
 def plan_of(seed: int) -> SeedPlan:
     random = Random(f"{seed} plan")
-    plan = _plan_protocol(seed, random) if seed % 3 else _plan_day(seed, random)
-    for add in (_add_sessions, _add_work, _add_absence, _add_configuration):
+    draw, is_default = _plan_protocol if seed % 3 else _plan_day, random.random() < _DEFAULT_CHANCE
+    plan = draw(seed, random)
+    while not (plan.shape.sentinels if is_default else not plan.shape.is_default):
+        plan = draw(seed, random)
+    if is_default:
+        plan = attrs.evolve(plan, shape=attrs.evolve(plan.shape, mode="sync", appendfsync="always", settings={}))
+    for add in (_add_fsyncs, _add_sessions, _add_work, _add_absence, _add_configuration):
         plan = add(plan, random)
     return attrs.evolve(plan, faults=tuple(sorted(plan.faults, key=lambda fault: (fault.step, fault.time_ms))))
 
@@ -245,6 +254,15 @@ def _add_configuration(plan: SeedPlan, random: Random) -> SeedPlan:
     shape = attrs.evolve(shape, shipped=random.choice(names))
     later = tuple(attrs.evolve(fault, time_ms=fault.time_ms * shape.time_scale) for fault in plan.faults)
     return attrs.evolve(plan, shape=shape, faults=later, duration_ms=plan.duration_ms * shape.time_scale)
+
+
+def _add_fsyncs(plan: SeedPlan, random: Random) -> SeedPlan:
+    chosen = list(plan.faults)
+    if random.random() < (0.7 if plan.shape.is_default else 0.1):
+        chosen.insert(0, Fault(much_data.ordinary_disks, random.getrandbits(32)))
+    if plan.shape.is_default and random.random() < 0.1:
+        chosen.append(Fault(much_data.slow_fsyncs, random.getrandbits(32), random.randrange(plan.duration_ms)))
+    return attrs.evolve(plan, faults=tuple(chosen))
 
 
 def _add_work(plan: SeedPlan, random: Random) -> SeedPlan:
