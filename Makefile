@@ -50,7 +50,7 @@ SCENARIOS ?= all
 drills: $(VENV)/test-installed
 	rm -rf build/drills
 	for target in processes redis redis-cluster; do \
-		$(VENV)/bin/trivet drill $(SCENARIOS) --target $$target --seed 1 --report build/drills/$$target; \
+		$(VENV)/bin/trivet drill $(SCENARIOS) --no-sync --target $$target --seed 1 --report build/drills/$$target; \
 	done; true
 	-$(VENV)/bin/trivet drill $(SCENARIOS) --sync --seed 1 --report build/drills/sync
 	$(VENV)/bin/python docs/tools/drills_page.py

@@ -5,7 +5,8 @@
 #     docker-compose exec node-1 redis-cli -c                       in the network; other containers use node-1:6379
 #     trivet cluster check 127.0.0.1:7001 --ignore one-host         all tools work from this machine, too
 #
-# A file .env can set the ports (NODE_1_PORT ...), TRIVET_PASSWORD, TRIVET_REPLICATION_MODE=sync and TRIVET_SETTINGS.
+# A file .env can set the ports (NODE_1_PORT ...), TRIVET_PASSWORD, TRIVET_SETTINGS and TRIVET_REPLICATION_MODE=async.
+# Without the last, replication is synchronous, and no crash, power failure or failover loses an acknowledged write.
 # TRIVET_IMAGE=trivet:interpreted chooses an image that is quick to build, but slower. The default is compiled.
 # In the containers, redis-cli and the tools know the password. On this machine, export it as REDISCLI_AUTH.
 
@@ -16,6 +17,7 @@ x-image: &image
   environment:
     # All containers share one machine, and `trivet cluster check` says so.
     TRIVET_HOST_ID: docker
+    TRIVET_BIND: ${TRIVET_BIND:-}
     TRIVET_PASSWORD: ${TRIVET_PASSWORD:-}
     TRIVET_REPLICATION_MODE: ${TRIVET_REPLICATION_MODE:-}
     TRIVET_SETTINGS: ${TRIVET_SETTINGS:-}

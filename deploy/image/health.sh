@@ -5,7 +5,8 @@
 #     trivet-health --paced       for an interval of a second, see paced()
 #     trivet-health --spare       the same for a node that may still wait for `trivet cluster add-node`
 set -eu
-[ -z "${TRIVET_PASSWORD:-}" ] || export REDISCLI_AUTH="$TRIVET_PASSWORD"
+password=${TRIVET_PASSWORD:-${REDIS_PASSWORD:-${VALKEY_PASSWORD:-}}}
+[ -z "$password" ] || export REDISCLI_AUTH="$password"
 
 # Ask a server on this machine. Fail if the reply does not match the pattern.
 replies() { # PORT PATTERN COMMAND...

@@ -40,7 +40,7 @@ spec:
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: TRIVET_PASSWORD
-              valueFrom: {secretKeyRef: {name: trivet, key: password, optional: true}}
+              valueFrom: {secretKeyRef: {name: trivet, key: password}}
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 256Mi}

@@ -35,7 +35,7 @@ spec:
           args: [metrics, "trivet-nodes:6379", --listen, "0.0.0.0:9121"]
           env:
             - name: TRIVET_PASSWORD
-              valueFrom: {secretKeyRef: {name: trivet, key: password, optional: true}}
+              valueFrom: {secretKeyRef: {name: trivet, key: password}}
           ports:
             - {name: metrics, containerPort: 9121}
           readinessProbe:

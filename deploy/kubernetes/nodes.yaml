@@ -109,7 +109,7 @@ spec:
             - name: TRIVET_AVAILABILITY_ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: TRIVET_PASSWORD
-              valueFrom: {secretKeyRef: {name: trivet, key: password, optional: true}}
+              valueFrom: {secretKeyRef: {name: trivet, key: password}}
             - name: TRIVET_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: trivet, key: cluster-secret, optional: true}}
             - name: TRIVET_CLUSTER_SECRET_PREVIOUS

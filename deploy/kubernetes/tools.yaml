@@ -19,7 +19,7 @@ spec:
       workingDir: /data
       env:
         - name: TRIVET_PASSWORD
-          valueFrom: {secretKeyRef: {name: trivet, key: password, optional: true}}
+          valueFrom: {secretKeyRef: {name: trivet, key: password}}
       resources:
         # An undo holds the data of one shard. If the host runs short, Kubernetes evicts this pod before a node.
         requests: {cpu: 50m, memory: 128Mi}

@@ -8,6 +8,7 @@
 
 x-environment: &environment
   TRIVET_HOST_ID: docker
+  TRIVET_BIND: ${TRIVET_BIND:-}
   TRIVET_PASSWORD: ${TRIVET_PASSWORD:-}
   TRIVET_SETTINGS: ${TRIVET_SETTINGS:-}
 

@@ -1,4 +1,4 @@
-# What ../cluster and ../proxy share: synchronous replication, three sentinels and a password. Apply one of those two.
+# What ../cluster and ../proxy share: synchronous replication and three sentinels. Apply one of those two.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -16,17 +16,10 @@ patches:
               - name: node
                 env:
                   - {name: TRIVET_REPLICATION_MODE, value: sync}
-                  - name: TRIVET_PASSWORD
-                    valueFrom: {secretKeyRef: {optional: false}}
   # Room for the append-only file, its rewrite and its history.
   - target: {kind: StatefulSet, name: trivet}
     patch: |
       - {op: replace, path: /spec/volumeClaimTemplates/0/spec/resources/requests/storage, value: 8Gi}
-  # A tool that started before the secret exists would run without the password for good.
-  - target: {kind: Deployment, name: trivet-form}
-    patch: |
-      - {op: test, path: /spec/template/spec/containers/0/env/1/name, value: TRIVET_PASSWORD}
-      - {op: replace, path: /spec/template/spec/containers/0/env/1/valueFrom/secretKeyRef/optional, value: false}
   # By default, the metrics would stay on a lost host for five minutes, just when the alerts need them.
   - patch: |
       apiVersion: apps/v1
@@ -38,8 +31,3 @@ patches:
             tolerations:
               - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 0}
               - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 0}
-            containers:
-              - name: metrics
-                env:
-                  - name: TRIVET_PASSWORD
-                    valueFrom: {secretKeyRef: {optional: false}}

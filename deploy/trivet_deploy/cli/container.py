@@ -15,7 +15,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -24,6 +24,7 @@ from setproctitle import setthreadtitle
 from trivet_deploy import cli
 from trivet_deploy.model import container
 from trivet_deploy.model.container import SettingsError, Start, as_options, further_options, name_of
+from trivet_wire.addresses import is_loopback
 from trivet_wire.config_text import config_line, file_text, lines_of, option_lines, to_bytes, words_of
 from trivet_wire.process import linux
 from trivet_wire.process.files import DISK
@@ -34,6 +35,7 @@ _USER: Final = "trivet"
 # The Dockerfile lets the image's user run exactly this as root.
 _CHOWN: Final = ("/usr/bin/chown", "-fhR", f"{_USER}:", "/data")
 _OFFICIAL_SERVERS: Final = ("redis-server", "redis-sentinel", "valkey-server", "valkey-sentinel")
+_OTHER_PASSWORDS: Final = ("REDIS_PASSWORD", "VALKEY_PASSWORD")
 # The servers of `faults` last as long as this script. Tools wait for its line, which is that of Redis.
 _IDLE: Final = 'trap "exit 0" TERM INT; echo "Ready to accept connections"; sleep infinity & wait'
 _INCLUDES_MAX: Final = 16
@@ -71,6 +73,10 @@ def _run(command: str, *arguments: str) -> int:
         if not _is_sentinel(name, arguments):
             _leave_root()
         return _run_official(name, list(arguments))
+    if command in (*_SERVERS, "up", "faults", "form", "metrics"):
+        _take_other_password()
+    if command in (*_SERVERS, "form"):
+        _check_published_address()
     if command in (*_SERVERS, "up", "faults"):
         _keep_files_private()
     if command in ("node", "sentinel", "up"):
@@ -79,12 +85,14 @@ def _run(command: str, *arguments: str) -> int:
         setthreadtitle("trivet")
         return cli.main([command, *(arguments if _only_informs(arguments) else _SERVERS[command](*arguments))])
     if command == "up":
-        _execute("trivet", "up", "--dir", f"{DATA}/cluster", "--bind", "*", *_shape_options("--no-sync"), *arguments)
+        # As in the images of Redis, the published ports decide who gets in: each client comes from outside.
+        options = ("--dir", f"{DATA}/cluster", "--bind", "*", "--set", "protected-mode=no")
+        _execute("trivet", "up", *options, *_shape_options("--no-sync"), *arguments)
     if command == "faults":
         if not _variable("TRIVET_FAULTS_TOKEN"):
             raise SettingsError("faults needs a token: set TRIVET_FAULTS_TOKEN to a random word")
-        options = ("--faults", "--faults-bind", "0.0.0.0", "--faults-port", "6999", "--port", "7000")
-        _execute("trivet", "run", *options, *_shape_options(), *arguments, "--", "sh", "-c", _IDLE)
+        faults = ("--faults", "--faults-bind", "0.0.0.0", "--faults-port", "6999", "--port", "7000")
+        _execute("trivet", "run", *faults, *_shape_options(), *arguments, "--", "sh", "-c", _IDLE)
     if command == "form":
         _check_further_options()
     from trivet_deploy.cli.group import is_command  # noqa: PLC0415 (servers do without click)
@@ -134,8 +142,9 @@ def _with_variables(file: list[str], options: list[str], *, requires_secret: boo
     reads_input = "-" in options[:1] + options[-1:]
     if reads_input:
         options = options[1:] if options[0] == "-" else options[:-1]
-    lines = container.node_lines(os.environ, options, _lines_in(file), requires_secret=requires_secret)
-    return ["-"] * reads_input + as_options(lines)
+    own = _lines_in(file)
+    lines = container.node_lines(os.environ, options, own, requires_secret=requires_secret)
+    return ["-"] * reads_input + as_options(container.mode_defaults(os.environ, own + lines) + lines)
 
 
 def sentinel_arguments(*arguments: str) -> list[str]:
@@ -182,19 +191,50 @@ def official_arguments(name: str, arguments: list[str]) -> list[str]:
         kept = [word for word, after in followed if word != "--sentinel" or not after.startswith("--")]
         if kept[:1] == ["--sentinel"]:
             del kept[0]
+        if not kept or _only_informs(kept):
+            return ["sentinel", *kept]
+        file, options = _split(kept)
+        _take_other_password(_names_in(file, options))
         password = _variable("TRIVET_PASSWORD")
-        return ["sentinel", *kept, *(["--requirepass", password] if password and not _only_informs(kept) else [])]
+        return ["sentinel", *_like_official(file, options + (["--requirepass", password] if password else []))]
     if _only_informs(arguments):
         return ["node", *arguments]
     file, options = _split(arguments)
-    options = _with_variables(file, options) + further_options(os.environ, "VALKEY_EXTRA_FLAGS")
-    names = set(map(name_of, [*_lines_in(file), *option_lines(options)]))
-    if _variable("REDIS_PASSWORD") and names.isdisjoint(("requirepass", "aclfile", "user default")):
-        _warn("this server has no password. It ignores REDIS_PASSWORD: set TRIVET_PASSWORD.")
-    # Those images change this default, because each client of a container comes from outside.
+    flags = further_options(os.environ, "VALKEY_EXTRA_FLAGS")
+    _take_other_password(_names_in(file, [*options, *further_options(os.environ), *flags]))
+    return ["node", *_like_official(file, _with_variables(file, options) + flags)]
+
+
+def _like_official(file: list[str], options: list[str]) -> list[str]:
+    """Those images have no protected mode by default, because each client of a container comes from outside."""
     is_unread = "-" in options or not all(map(os.path.isfile, file))
-    is_decided = is_unread or "protected-mode" in names
-    return ["node", *file, *options, *([] if is_decided else ["--protected-mode no"])]
+    is_decided = is_unread or "protected-mode" in _names_in(file, options)
+    return [*file, *options, *([] if is_decided else ["--protected-mode no"])]
+
+
+def _names_in(file: list[str], options: list[str]) -> set[str]:
+    return set(map(name_of, [*_lines_in(file), *option_lines(options)]))
+
+
+def _take_other_password(own: Collection[str] = ()) -> None:
+    """Let the variables of other images stand for TRIVET_PASSWORD, unless the server's `own` settings have a login."""
+    if _variable("TRIVET_PASSWORD") or any(name in own for name in ("requirepass", "aclfile", "user default")):
+        return
+    if password := next(filter(None, map(_variable, _OTHER_PASSWORDS)), ""):
+        os.environ["TRIVET_PASSWORD"] = password
+    elif files := [f"{name}_FILE" for name in _OTHER_PASSWORDS if _variable(f"{name}_FILE")]:
+        raise SettingsError(f"this image does not read {files[0]}, so the server would be open: set TRIVET_PASSWORD")
+
+
+def _check_published_address() -> None:
+    """Raise SettingsError if Compose opens the ports to other machines, and nothing says who may use them."""
+    address = _variable("TRIVET_BIND")
+    is_decided = _variable("TRIVET_PASSWORD") or "protected-mode" in _names_in([], further_options(os.environ))
+    if address and not is_loopback(address.strip("[]")) and not is_decided:
+        raise SettingsError(
+            f"with TRIVET_BIND={address}, other machines can reach the servers, so they need TRIVET_PASSWORD. "
+            "To let everybody read and delete the data instead, add `--protected-mode no` to TRIVET_SETTINGS"
+        )
 
 
 def _run_official(name: str, arguments: list[str]) -> int:

@@ -1,7 +1,7 @@
 """`trivet demo`: the scenario `kill-primary` with a short result.
 
-Its exit status is 0 if all slots are served again, and with --sync only if the drill has passed, no operation has
-failed, and the counters are exact.
+Its exit status is 0 only if the drill has passed, no operation has failed, and the counters are exact. With --no-sync,
+it is enough that all slots are served again.
 """
 
 import click
@@ -23,7 +23,9 @@ from trivet_deploy.tables import Terminal
 @click.command("demo")
 @click.option("--seed", type=int, help="Number that chooses the primary to kill, to repeat a run.")
 @click.option(
-    "--sync", is_flag=True, help="Replicate synchronously. Fail if a write is lost or operations are not linearizable."
+    "--sync/--no-sync",
+    default=True,
+    help="Replicate synchronously, and fail if a write is lost or operations are not linearizable.  [default: --sync]",
 )
 def demo(seed: int | None, sync: bool) -> None:
     """Kill a primary of a cluster under load and watch the failover.
@@ -37,7 +39,7 @@ def demo(seed: int | None, sync: bool) -> None:
     options = DrillOptions(use_sync=sync, is_patient=sync)
     findings = try_drill(
         SCENARIOS["kill-primary"],
-        kind_of("processes", ServerChoice(sync=sync)),
+        kind_of("processes", ServerChoice(sync=sync), is_durable=sync),
         seed,
         options,
         console,

@@ -53,6 +53,8 @@ from trivet_deploy.drills.targets.running import NotRestored, RunningKind
 from trivet_deploy.drills.targets.target import Ability
 from trivet_deploy.faults.table import spelled_as
 from trivet_deploy.internal.frameworks.drill import FaultCounts as FrameworksPlan
+from trivet_deploy.model.info import ASYNC, promise
+from trivet_deploy.servers.launcher.plan import sync_obstacle
 from trivet_deploy.tables import Terminal
 from trivet_deploy.testing.group_spec import DOWN_AFTER_MS
 
@@ -156,6 +158,7 @@ def _seconds_of_outage(_ctx: click.Context, _parameter: click.Parameter, value: 
 )
 @server_options(
     cluster="--cluster for a named scenario, and otherwise --endpoint",
+    sync="--sync for Trivet without an application, where the servers can have it",
     sentinels="3, or none in a cluster of Redis or Valkey",
     port=0,
     down_after_ms=DOWN_AFTER_MS,
@@ -199,7 +202,7 @@ def drill(
     with outages of a real length. By default it reaches the servers at one address, as with --endpoint.
 
     For other faults, name one or more scenarios, or `all` for most of them. The servers are temporary, unless
-    --on names your own. With --sync, a drill also fails if operations are not linearizable.
+    --on names your own. With synchronous replication, a drill also fails if operations are not linearizable.
     """
     drill_frameworks.check_options(click.get_current_context(), scenarios)
     if drill_frameworks.NAME in scenarios:
@@ -217,7 +220,10 @@ def drill(
     servers = servers if outage_s is None else slow_to_notice(servers, outage_s, is_timed)
     if duration_s is not None and not any(scenario.has_duration for scenario in named_scenarios(scenarios)):
         raise click.UsageError("--duration is only for the scenario random; --rounds repeats the others")
-    kind = kind_of(target, servers) if own.on is None else own.find(servers, application)
+    # An application meets servers that behave as its Redis does.
+    is_durable = servers.sync is not False and not (application.run or application.check)
+    kind = kind_of(target, servers, is_durable=is_durable) if own.on is None else own.find(servers, application)
+    is_sync = bool(servers.sync) if isinstance(kind, RunningKind) else kind.layout.sync
     kind = on_docker_bridge(kind) if application.docker_bridge else kind
     named = without_skipped(standard_scenarios(kind.abilities) if is_standard else named_scenarios(scenarios), skipped)
     if wait and Ability.REPLICAS not in kind.abilities:
@@ -227,12 +233,15 @@ def drill(
         wait,
         shard_key,
         application,
-        bool(servers.sync),
+        is_sync,
         duration_s or DURATION_S,
         outage_s=outage_s,
         is_standard=is_standard,
     )
     console = Terminal()
+    if is_durable and not is_sync and not isinstance(kind, RunningKind) and kind.layout.is_trivet:
+        obstacle = sync_obstacle(kind.layout.shape, kind.layout.settings.items())
+        console.print(f"{promise(ASYNC)}; {obstacle}", highlight=False, soft_wrap=True)
     with _write_errors_shown(report):
         files = None if report is None else Report(report, f"Drills on {kind.title}")
     with _write_errors_shown(junit):

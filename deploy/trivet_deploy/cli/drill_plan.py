@@ -22,6 +22,9 @@ from trivet_deploy.drills.targets.running import RunningKind
 from trivet_deploy.drills.targets.safety import obstacle
 from trivet_deploy.drills.targets.target import Ability
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.model.info import SYNC
+from trivet_deploy.model.settings import APPENDFSYNC
+from trivet_deploy.servers.launcher.plan import sync_obstacle
 from trivet_deploy.tables import printable
 from trivet_wire.units import MS_PER_S
 
@@ -89,8 +92,11 @@ def slow_to_notice(servers: ServerChoice, outage_s: float, is_timed: bool) -> Se
     return attrs.evolve(servers, down_after_ms=round(outage_s * MS_PER_S))
 
 
-def kind_of(target: str, choice: ServerChoice) -> TargetKind:
-    """Return the servers of --target, changed by the other options. Raises ClickException if there can be none."""
+def kind_of(target: str, choice: ServerChoice, *, is_durable: bool = False) -> TargetKind:
+    """Return the servers of --target, changed by the other options. Raises ClickException if there can be none.
+
+    If `is_durable`, servers of Trivet have the defaults of `trivet up`, and otherwise those of Redis.
+    """
     kind = TARGETS[target]
     if kind.in_docker and (fixed := [flag for flag in choice.flags if flag not in _OPTIONS_OF_DOCKER]):
         raise click.UsageError(f"--target docker starts the servers of docker-compose.yml, and cannot take {fixed[0]}")
@@ -99,6 +105,9 @@ def kind_of(target: str, choice: ServerChoice) -> TargetKind:
         if choice.flags:
             # This starts nothing. It finds a wrong option once, and not again in each scenario.
             layout.group().close()
+    if is_durable and layout.is_trivet:
+        layout = attrs.evolve(layout, sync=not sync_obstacle(layout.shape, layout.settings.items()))
+        return attrs.evolve(kind, layout=layout, appendfsync=APPENDFSYNC[SYNC])
     return attrs.evolve(kind, layout=layout)
 
 

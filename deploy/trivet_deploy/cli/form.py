@@ -36,6 +36,7 @@ from trivet_deploy.tables import Terminal, echo
     is_flag=True,
     help="The nodes are one synchronous primary and its replicas. Give new ones the users and settings of the others.",
 )
+@click.option("--no-sync", is_flag=True, help="Give all nodes asynchronous replication and appendfsync everysec.")
 @click.option("--watch", is_flag=True, help="Do not end: repeat this every few seconds.")
 @connection_options
 def form_command(
@@ -47,6 +48,7 @@ def form_command(
     discover: str | None,
     spread: bool,
     no_cluster: bool,
+    no_sync: bool,
     watch: bool,
     **connection: Any,
 ) -> None:
@@ -55,16 +57,18 @@ def form_command(
     Replicas get primaries on other hosts and in other zones. If nodes have a host-id or an availability-zone, the
     primaries are chosen by them, too.
 
+    With three sentinels, nodes that name no replication-mode get synchronous replication, and save that.
+
     If the nodes are a cluster already, keep their roles and data. Nodes with new addresses find each other again, and
     those that have lost their data become replicas.
     """
-    if no_cluster and (spread or discover):
-        raise click.UsageError("--spread and --discover need a cluster")
+    if no_cluster and (spread or discover or no_sync):
+        raise click.UsageError("--no-sync, --spread and --discover need a cluster")
     layout = _layout(nodes, len(nodes) - 1 if no_cluster else replicas, sentinels)
     layout = attrs.evolve(layout, is_cluster=not no_cluster, options=client_options(**connection))
     if not watch:
         layout = attrs.evolve(layout, progress=Progress(partial(echo, err=True), meter=Meter(Terminal(stderr=True))))
-    upkeep = Upkeep(layout, None if discover is None else address_of(discover), spread, echo)
+    upkeep = Upkeep(layout, None if discover is None else address_of(discover), spread, echo, not no_sync)
     with errors_shown():
         trio.run(partial(_watch_until_signal, upkeep) if watch else upkeep.run_once, timeout_s)
 

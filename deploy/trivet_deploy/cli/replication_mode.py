@@ -12,6 +12,8 @@ from trivet_deploy.admin.queries.connection import SERVER_ERRORS, describe
 from trivet_deploy.cli.monitor_options import Target, choose_target, target_options
 from trivet_deploy.model.health import obstacles
 from trivet_deploy.model.info import ASYNC, MODE_SETTING, SYNC, member_addresses, promise
+from trivet_deploy.model.sample import FleetSample
+from trivet_deploy.model.settings import APPENDFSYNC
 from trivet_deploy.tables import echo
 
 
@@ -30,13 +32,20 @@ def replication(*, mode: str, timeout_s: int, **common: Any) -> None:
     """Switch running servers to synchronous replication, or back.
 
     HOST:PORT is any node or sentinel, also without a cluster. Without it, switch a cluster of `trivet up`.
-    Clients continue meanwhile. The command returns when the mode holds on all shards.
+    Clients continue meanwhile. The command returns when the mode holds on all shards, and the nodes save it.
+    The switch to sync also replaces appendfsync everysec by always.
     """
     try:
         trio.run(_switch, choose_target(**common), mode, timeout_s)
     except (ClusterProblem, *SERVER_ERRORS) as error:
         raise click.ClickException(describe(error)) from error
     echo(promise(mode))
+
+
+def _is_like_redis(sample: FleetSample) -> bool:
+    """Return whether all nodes have what `--no-sync` gives them. Any other `appendfsync` is the user's choice."""
+    found = {(node.settings.get(MODE_SETTING), node.settings.get("appendfsync")) for node in sample.nodes}
+    return found == {(ASYNC, APPENDFSYNC[ASYNC])}
 
 
 async def _switch(target: Target, mode: str, timeout_s: int) -> None:
@@ -48,7 +57,7 @@ async def _switch(target: Target, mode: str, timeout_s: int) -> None:
         serving = [node.address for primary in sample.owners for node in (primary, *sample.replicas_of(primary))]
         cluster = ClusterConnections(target.entries[0], target.options, echo)
         try:
-            await set_mode(cluster, nodes, mode)
+            await set_mode(cluster, nodes, mode, APPENDFSYNC[SYNC] if mode == SYNC and _is_like_redis(sample) else "")
             await save_settings(cluster, nodes, mode)
             await wait_for_mode(cluster, serving, mode, timeout_s)
         finally:

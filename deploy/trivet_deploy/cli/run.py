@@ -24,7 +24,11 @@ _NOT_FOUND: Final = 127
 
 @click.command("run", context_settings={"allow_interspersed_args": False})
 @server_options(
-    cluster="one node", sentinels="3, or none in a cluster without --sync", port=0, down_after_ms=DOWN_AFTER_MS
+    cluster="one node",
+    sync="--no-sync",
+    sentinels="3, or none in a cluster without --sync",
+    port=0,
+    down_after_ms=DOWN_AFTER_MS,
 )
 @program_option
 @fault_options

@@ -33,7 +33,11 @@ _OPTIONS: Final[Mapping[str, tuple[str, str, Mapping[str, Any]]]] = {
     "replicas": ("--replicas", "Replicas of each primary.", {"type": int}),
     "sentinels": ("--sentinels", "Number of sentinels.", {"type": int}),
     "proxy": ("--proxy", "Without a cluster: also start a proxy, whose URL outlasts failovers.", {"is_flag": True}),
-    "sync": ("--sync/--no-sync", "Replicate synchronously: no failover loses a write.", {"default": None}),
+    "sync": (
+        "--sync/--no-sync",
+        "Replicate synchronously, so that no failover loses a write, or asynchronously as Redis does.",
+        {"default": None},
+    ),
     "port": ("--port", "Port of the first node; the others follow. 0: free ports.", {"type": int}),
     "password": ("--password", "Password that clients need.", {"default": ""}),
     "settings": (

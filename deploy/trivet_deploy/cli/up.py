@@ -22,7 +22,7 @@ from trivet_deploy.model.settings import PlanError, Shape
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.launcher import members, renames, settings
 from trivet_deploy.servers.launcher import state as state_file
-from trivet_deploy.servers.launcher.folders import saved_mode
+from trivet_deploy.servers.launcher.folders import config_path, saved_mode
 from trivet_deploy.servers.launcher.known import default_cluster_folder, displaced_folder, folder_of, usual_folder
 from trivet_deploy.servers.launcher.lifecycle import (
     LaunchError,
@@ -41,10 +41,10 @@ from trivet_deploy.servers.launcher.plan import (
     TLS_PORT_OFFSET,
     ClusterPlan,
     Options,
+    check_access,
     check_ports,
     make_plan,
     proxy_obstacle,
-    sync_obstacle,
 )
 from trivet_deploy.servers.launcher.ports import (
     FIRST_PORT,
@@ -58,7 +58,7 @@ from trivet_deploy.servers.launcher.ports import (
 from trivet_deploy.servers.launcher.reconfiguration import reconfigure
 from trivet_deploy.servers.launcher.state import ClusterState
 from trivet_deploy.servers.launcher.status import gather, have_password, status_table
-from trivet_deploy.servers.launcher.sync_files import adopt_copy
+from trivet_deploy.servers.launcher.sync_files import adopt_copy, restore_voters
 from trivet_deploy.servers.launcher.watching import watched_of
 from trivet_deploy.servers.supervisor.port_holders import holder_of
 from trivet_deploy.servers.supervisor.processes import ProcessId, age_s, identify
@@ -69,12 +69,10 @@ from trivet_wire.addresses import Address
 from trivet_wire.failures import unwrap_group
 from trivet_wire.process.linux import usable_processors
 
-_ADVICE = "\nWith --detach, the servers keep running, and `trivet cluster check` says what they wait for"
-_SYNC_ADVICE = (
-    ". If the files of all members of a shard are lost or copied, "
-    "send FAILOVER ACCEPT-LOSS to the node with the best data"
+_ADVICE = (
+    "\nWith --detach, the servers keep running, and `trivet cluster check` says what they wait for, and what to do"
 )
-_PROXY_HINT = "for one address that outlasts failovers, as Celery and rq need it: trivet up --no-cluster --proxy --sync"
+_PROXY_HINT = "for one address that outlasts failovers, as Celery and rq need it: trivet up --no-cluster --proxy"
 # redis-py gives up on a reply after 5 s, and repeats the request. A failover behind the proxy must end well before.
 _DOWN_AFTER_WITH_PROXY_MS = 1000
 # An idle node of a large cluster needs about 1% of a processor. The rest is for sentinels, forming and failovers.
@@ -88,6 +86,7 @@ class _Incomplete(click.ClickException):
 @click.command("up")
 @server_options(
     cluster="--cluster",
+    sync="--sync, where the servers can have it",
     sentinels=Shape().sentinels,
     port=FIRST_PORT,
     down_after_ms=f"{Shape().down_after_ms}, or {_DOWN_AFTER_WITH_PROXY_MS} with --proxy",
@@ -98,7 +97,12 @@ class _Incomplete(click.ClickException):
 @click.option(
     "--proxy-port", type=int, help=f"Port of the proxy. 0: a free port.  [default: {PROXY_PORT}, or a free port]"
 )
-@click.option("--bind", default=LOOPBACK, show_default=True, help="Addresses to listen on, or * for all.")
+@click.option(
+    "--bind",
+    default=LOOPBACK,
+    show_default=True,
+    help="Addresses to listen on, or * for all. Other machines need --password.",
+)
 @click.option("--announce", default="", metavar="HOST", help="Name or address of this machine for clients.")
 @click.option(
     "--tls", is_flag=True, help=f"Also listen for TLS, {TLS_PORT_OFFSET} ports higher, with new certificates."
@@ -139,8 +143,10 @@ def up(
         state = None if folder is None else members.load(folder)
         existing = None if fresh or state is None else state.plan
         _check_proxy(existing, options)
-        if sync:
-            _check_sync(folder, existing, options)
+        if existing is None:
+            # --fresh must not delete a cluster for options that are refused.
+            shape = _new_shape(options)
+            _check(None, make_plan(shape, range(shape.node_count), (), Options(**_changeable(options))), sync)
         if fresh and folder is not None and state is not None:
             wipe(folder, state.plan, state.running().values())
             state = None
@@ -152,11 +158,12 @@ def up(
             state = ClusterState(_new_plan(options), formed=False, processes={})
         else:
             state = attrs.evolve(state, plan=_same_plan(folder, state, options, given))
+            _check(folder, state.plan, sync)
         state = attrs.evolve(state, plan=_plan_with_proxy(state, options))
         check_ports(state.plan)
         _warn_of_size(len(state.plan.nodes))
-        mode = {None: "", True: SYNC, False: ASYNC}[sync]
-        _start_or_undo(folder or folder_of(state.plan.nodes[0].port), state, detach, mode)
+        folder = folder or folder_of(state.plan.nodes[0].port)
+        _start_or_undo(folder, state, detach, _mode_to_save(folder, state.plan, sync))
 
 
 def _warn_of_size(node_count: int) -> None:
@@ -179,12 +186,22 @@ def _default_port(shape: Shape) -> int:
     return other_first_port(shape)
 
 
-def _check_sync(folder: Path | None, existing: ClusterPlan | None, options: dict[str, Any]) -> None:
-    """Raise PlanError if the cluster cannot replicate synchronously."""
-    saved = settings.current(folder, existing, "appendonly") if folder and existing else []
-    shape = existing.shape if existing else _new_shape(options)
-    if obstacle := sync_obstacle(shape, [*saved, *_changeable(options)["settings"]]):
-        raise PlanError(obstacle)
+def _check(folder: Path | None, plan: ClusterPlan, sync: bool | None) -> None:
+    """Raise PlanError if the servers would be open, or cannot keep their mode. A new cluster has no `folder`."""
+    check_access(plan)
+    if obstacle := settings.obstacle_to_sync(folder, plan):
+        if sync:
+            raise PlanError(obstacle)
+        if folder and saved_mode(folder, plan) == SYNC:
+            raise PlanError(f"{obstacle}. End that mode first, by `trivet up --no-sync` without this setting")
+
+
+def _mode_to_save(folder: Path, plan: ClusterPlan, sync: bool | None) -> str:
+    """Return the mode that the nodes' files get before the start, or an empty text."""
+    if sync is not None:
+        return SYNC if sync else ASYNC
+    has_run = any(config_path(folder, node).exists() for node in plan.nodes)
+    return "" if has_run or settings.obstacle_to_sync(None, plan) else SYNC
 
 
 def _check_proxy(existing: ClusterPlan | None, options: dict[str, Any]) -> None:
@@ -327,6 +344,8 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str, *, needs_
             reconfigure(folder, former, state.plan)
             if adopt_copy(folder, state.plan):
                 echo("the files of all nodes are copies: the cluster continues with their data")
+            if names := ", ".join(restore_voters(folder.resolve(), state.plan)):
+                echo(f"the files of {names} were lost, and have been made anew from those of the other servers")
         # Until the command ends, a signal only cancels the start or the wait. If a second one could skip stop(), the
         # next `trivet up` would take a node that still saves for one that runs.
         click.get_current_context().with_resource(interrupt_dropped())
@@ -348,8 +367,7 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str, *, needs_
     except NotReady as error:
         # A shard can wait for a decision, and the operator needs running servers to make it.
         finished = cluster.formed
-        advice = _ADVICE * finished + _SYNC_ADVICE * (finished and saved_mode(folder, cluster.plan) == SYNC)
-        raise NotReady(f"{error}\nlogs are in {folder}{advice}") from error
+        raise NotReady(f"{error}\nlogs are in {folder}{_ADVICE * finished}") from error
     finally:
         if not (detach and finished):
             stop(folder, cluster.plan, started if before else started | _running_in(folder))
@@ -429,8 +447,7 @@ async def _show_status(cluster: UpCluster, ready_s: float, missing: Missing) -> 
         return
     if notice := interpreted_notice():
         echo(notice)
-    if cluster.mode:
-        echo(promise(cluster.mode))
+    echo(_durability(cluster))
     if cluster.plan.proxies:
         port = cluster.plan.proxies[0].port
         echo(f"URL for applications: {_proxy_url(cluster)}")
@@ -439,6 +456,18 @@ async def _show_status(cluster: UpCluster, ready_s: float, missing: Missing) -> 
         port = next((row for row in own if row.role == "primary"), own[0]).port
         echo(_PROXY_HINT)
     console.print(f"ready in {ready_s:.1f} s: {_client_command(cluster, port)}", highlight=False, soft_wrap=True)
+
+
+def _durability(cluster: UpCluster) -> str:
+    """Return a line about the acknowledged writes that these servers can lose."""
+    folder, plan = cluster.folder, cluster.plan
+    if mode := saved_mode(folder, plan):
+        return promise(mode)
+    if ("appendonly", "no") in settings.current(folder, plan, "appendonly"):
+        return "with appendonly no, a restart or a failover can lose acknowledged writes"
+    if not plan.shape.replicas:
+        return "without replicas, the loss of a disk loses acknowledged writes"
+    return "; ".join(filter(None, (promise(ASYNC), settings.obstacle_to_sync(folder, plan))))
 
 
 def _proxy_url(cluster: UpCluster) -> str:

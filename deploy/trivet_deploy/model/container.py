@@ -21,6 +21,7 @@ from typing import Final
 
 import attrs
 
+from trivet_deploy.model.info import ASYNC
 from trivet_wire.config_text import config_line, lines_of, option_lines, to_bytes, to_text, words_of
 
 Variables = Mapping[str, str]
@@ -90,6 +91,12 @@ def node_lines(variables: Variables, options: Sequence[str], own: Iterable[str],
     return lines + [config_line(name, value) for name, value in settings.items() if value]
 
 
+def mode_defaults(variables: Variables, own: Iterable[str]) -> list[str]:
+    """Return the line that goes with TRIVET_REPLICATION_MODE=async, unless the user's `own` lines name the setting."""
+    is_async = variables.get("TRIVET_REPLICATION_MODE", "").lower() == ASYNC
+    return ["appendfsync everysec"] if is_async and "appendfsync" not in map(name_of, own) else []
+
+
 def bus_secret(variables: Variables) -> str:
     return variables.get("TRIVET_CLUSTER_SECRET") or variables.get("TRIVET_PASSWORD", "")
 
@@ -101,6 +108,8 @@ def as_options(lines: Iterable[str]) -> list[str]:
 def node_start(variables: Variables, options: Sequence[str], files: NodeFiles, *, requires_secret: bool) -> Start:
     """Return how a node starts that keeps its settings and users in its volume. Raises SettingsError."""
     template, saved = _lines(files.template), _lines(files.saved or "")
+    own = template if "appendfsync" in (last_start(saved) or {}) else template + saved
+    template += mode_defaults(variables, files.expand(own))
     if files.saved is None:
         # Only at the first start, because the sentinels decide afterwards.
         primary = variables.get("TRIVET_REPLICA_OF", "").split()
@@ -139,6 +148,9 @@ def node_start(variables: Variables, options: Sequence[str], files: NodeFiles, *
 def sentinel_start(variables: Variables, saved: str) -> Start:
     """Return how a sentinel starts from its saved file."""
     lines, given = _merged(_lines(saved), [], sentinel_lines(variables, logs_in=True), name_of, list)
+    if "protected-mode" not in map(name_of, lines):
+        # As for the image's nodes, the published ports decide who gets in. Files from before 0.11 lack this line.
+        lines.append("protected-mode no")
     return Start(as_options(given), _text(lines))
 
 

@@ -9,11 +9,15 @@ from typing import Final
 
 import attrs
 
+from trivet_deploy.model.info import ASYNC, SYNC
 from trivet_wire.addresses import Address
 from trivet_wire.config_text import Line
 from trivet_wire.slots import SLOT_COUNT
 
 Settings = dict[str, str | int]
+
+# The `appendfsync` that goes with each replication mode, unless the user has chosen another. `async` is as in Redis.
+APPENDFSYNC: Final = {SYNC: "always", ASYNC: "everysec"}
 
 
 class PlanError(ValueError):
@@ -143,9 +147,12 @@ class Configuration:
 _ONE_PRIMARY: Final = Shape(1, 2, is_cluster=False)
 # By the command or the path that gives users each configuration.
 SHIPPED: Final = {
-    "trivet up": Configuration(Shape(), Purpose.LOCAL),
-    "trivet up --no-cluster": Configuration(Shape(1, is_cluster=False), Purpose.LOCAL),
-    "docker-compose.yml": Configuration(Shape(), Purpose.COMPOSE),
+    "trivet up": Configuration(Shape(), Purpose.LOCAL, is_sync=True),
+    "trivet up --no-sync": Configuration(Shape(), Purpose.LOCAL),
+    "trivet up --no-cluster": Configuration(Shape(1, is_cluster=False), Purpose.LOCAL, is_sync=True),
+    "trivet up --no-cluster --no-sync": Configuration(Shape(1, is_cluster=False), Purpose.LOCAL),
+    # Its nodes name no mode, so that a stored choice stands. `trivet form` switches them.
+    "docker-compose.yml": Configuration(Shape(), Purpose.COMPOSE, is_sync=True),
     # redis-py gives up on a reply after 5 s, and without a network between the servers, a second of silence is enough.
     "deploy/proxy": Configuration(
         Shape(1, 1, 3, 1000, is_cluster=False), Purpose.COMPOSE, is_sync=True, has_proxy=True

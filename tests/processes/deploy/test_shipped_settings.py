@@ -99,6 +99,9 @@ def sentinel_values(lines):
 
 def differences(name, program, lines):
     if program == "node":
+        # `form` gives the default mode to the nodes of a cluster with sentinels.
+        if any("--sentinel" in arguments for _, arguments, _, _ in running(name, "form")):
+            lines = [["replication-mode", "sync"], *lines]
         found, wanted = map(node_values, (lines, SHIPPED[name].node_settings(PASSWORD).items()))
     else:
         found, wanted = map(sentinel_values, (lines, SHIPPED[name].sentinel_lines("trivet", Address("", 0), PASSWORD)))

@@ -77,7 +77,7 @@ def test_a_target_without_further_options_keeps_its_servers(target):
         ("all --server /no/such/server", "is not installed"),
         ("all --target docker --replicas 0", "cannot take --replicas"),
         ("frameworks --no-cluster", "does not take --cluster/--no-cluster"),
-        ("restart-primary --set AppendOnly=yes", "needs appendonly no"),
+        ("restart-primary --no-sync --set AppendOnly=yes", "needs appendonly no"),
     ],
 )
 def test_a_drill_says_why_it_cannot_run(line, reason, monkeypatch):

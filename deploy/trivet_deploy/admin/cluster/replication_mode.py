@@ -4,20 +4,54 @@ The setting of a primary decides for its shard. So primaries are the last to swi
 """
 
 from collections.abc import Sequence
+from typing import Final
 
 from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, wait_until_none
 from trivet_deploy.model.info import MODE_SETTING, SYNC, is_active, sync_problem
+from trivet_node.config import in_sync
+from trivet_node.config.loading import load_config
+from trivet_node.config.settings import SETTINGS
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
-from trivet_wire.reply_parsing import info_fields
+from trivet_wire.reply_parsing import as_dict, info_fields
+
+_SETTLE_TIMEOUT_S: Final = 10.0
 
 
-async def set_mode(cluster: ClusterConnections, nodes: Sequence[Address], mode: str) -> None:
-    """Raises ClusterProblem, and what ServerConnection.call() raises."""
+async def obstacle_to_default(cluster: ClusterConnections, nodes: Sequence[Address]) -> str:
+    """Return why the nodes of a ready system cannot take the default, `sync`, or an empty text.
+
+    Raises ClusterProblem, and what ServerConnection.call() raises.
+    """
+    names = {row.name for row in SETTINGS.values() if row.attribute in in_sync.ATTRIBUTES} - {MODE_SETTING}
+    for address in nodes:
+        info = await _info(cluster, address)
+        if info.get("replication_mode") != SYNC and info.get("replication_mode_named") != "0":
+            is_chosen = "replication_mode_named" in info
+            return f"{address} has {MODE_SETTING} async" if is_chosen else f"{address} is Redis or a Trivet before 0.11"
+        try:
+            values = as_dict(await cluster.connection(address).call("CONFIG", "GET", *sorted(names)))
+        except ErrorReply as error:
+            return f"{address} refuses CONFIG: {error}"
+        options = [f"--{name.decode()} {value.decode()}" for name, value in values.items()]
+        if conflict := in_sync.sync_conflict(load_config(options, lambda _: [])):
+            return conflict
+    if info_fields(await cluster.connection(nodes[0]).call("INFO", "cluster"))["cluster_enabled"] == "1":
+        view = await cluster.settled_view(_SETTLE_TIMEOUT_S)
+        if view.exports or view.open_slots:
+            return "synchronous replication cannot begin while slots are moving"
+        if len(view.nodes) > len(nodes):
+            return "the cluster has further nodes: `trivet cluster replication sync` switches them all"
+    return ""
+
+
+async def set_mode(cluster: ClusterConnections, nodes: Sequence[Address], mode: str, appendfsync: str = "") -> None:
+    """Without `appendfsync`, the nodes keep theirs. Raises ClusterProblem, and what ServerConnection.call() raises."""
+    further = ("appendfsync", appendfsync) if appendfsync else ()
     is_primary = {address: (await _info(cluster, address))["role"] == "master" for address in nodes}
     for address in sorted(nodes, key=is_primary.__getitem__, reverse=mode != SYNC):
         try:
-            await cluster.connection(address).call("CONFIG", "SET", MODE_SETTING, mode)
+            await cluster.connection(address).call("CONFIG", "SET", MODE_SETTING, mode, *further)
         except ErrorReply as error:
             raise ClusterProblem(f"{address} refuses: {error}") from error
 

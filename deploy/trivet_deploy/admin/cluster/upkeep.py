@@ -7,7 +7,7 @@ from typing import Final, NoReturn
 import attrs
 
 from trivet_client import ConnectionRejected
-from trivet_deploy.admin.cluster import membership, placement, preparation, succession
+from trivet_deploy.admin.cluster import membership, placement, preparation, replication_mode, succession
 from trivet_deploy.admin.cluster.formation import (
     Member,
     NotReady,
@@ -19,10 +19,11 @@ from trivet_deploy.admin.cluster.formation import (
 )
 from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_node, ask_places
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_info, ask_node, ask_places
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
-from trivet_deploy.model.info import sync_problem
+from trivet_deploy.model.info import ASYNC, SENTINELS_MIN, SYNC, promise, sync_problem
 from trivet_deploy.model.sample import NodeSample
+from trivet_deploy.model.settings import APPENDFSYNC
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.failures import unwrap_group
@@ -37,12 +38,16 @@ _UPTIME_MIN_S: Final = 30
 
 @attrs.frozen
 class Upkeep:
-    """`discover` is a name for the IP addresses of all nodes, also of those that were added to `layout` later."""
+    """`discover` is a name for the IP addresses of all nodes, also of those that were added to `layout` later.
+
+    Nodes that name no replication mode get `sync`, if they can have it. Without `is_sync`, all get `async`.
+    """
 
     layout: Roster
     discover: Address | None
     spreads: bool
     notify: Callable[[str], None]
+    is_sync: bool = True
     # The run IDs of the nodes that _prepare_new_nodes() has finished with. Later changes are the operator's.
     _prepared: set[str] = attrs.field(factory=set, init=False)
 
@@ -78,15 +83,38 @@ class Upkeep:
                 await form(attrs.evolve(self.layout, others=tuple(others.values())), timeout_s, self.notify)
                 known = {node.id for node in await ask_cluster_nodes(cluster.connection(cluster.entry))}
                 added = [member for node_id, member in others.items() if node_id in known]
-                await wait_until_ready(attrs.evolve(self.layout, members=(*self.layout.members, *added)), timeout_s)
+                whole = attrs.evolve(self.layout, members=(*self.layout.members, *added))
+                nodes = [member.address for member in whole.members]
+                if not self.is_sync:
+                    await _end_sync(cluster, nodes, timeout_s)
+                await wait_until_ready(whole, timeout_s)
+                losses = await self._begin_sync(cluster, nodes, timeout_s)
                 await wait_for_voters(self.layout, timeout_s)
                 if self.spreads and (obstacle := await spread(cluster, uptime_min_s)):
                     remarks.append(f"its roles stay as they are, because {obstacle}")
-                return "; ".join([_summary(await ask_cluster_nodes(cluster.connection(cluster.entry))), *remarks])
+                summary = _summary(await ask_cluster_nodes(cluster.connection(cluster.entry)))
+                return "\n".join(filter(None, (losses, "; ".join([summary, *remarks]))))
         except _ERRORS as error:
             raise NotReady(f"the cluster is not whole: {describe(error)}") from error
         finally:
             await cluster.close()
+
+    async def _begin_sync(self, cluster: ClusterConnections, nodes: Sequence[Address], timeout_s: float) -> str:
+        """Give a ready cluster the default mode. If it stays asynchronous, return a line that says so, and why."""
+        if all(info.get("replication_mode") == SYNC for info in await _replication_of(cluster, nodes)):
+            return ""
+        if len(self.layout.sentinels) < SENTINELS_MIN:
+            return f"{promise(ASYNC)}; synchronous replication needs --sentinel for {SENTINELS_MIN} sentinels"
+        if not any(member.primary for member in self.layout.members):
+            return "without replicas, the loss of a disk loses acknowledged writes"
+        if obstacle := await replication_mode.obstacle_to_default(cluster, nodes):
+            return f"{promise(ASYNC)}; {obstacle}"
+        await replication_mode.set_mode(cluster, nodes, SYNC)
+        # If the sentinels cannot vote, a primary that restarts with `sync` would not serve. So the files come last.
+        await replication_mode.wait_for_mode(cluster, nodes, SYNC, max(timeout_s, _SETTLE_TIMEOUT_S))
+        await replication_mode.save_settings(cluster, nodes, SYNC)
+        self.notify(promise(SYNC))
+        return ""
 
     async def _keep_replicas(self, cluster: ClusterConnections, timeout_s: float) -> str:
         """Outside a cluster, the sentinels assign the roles. But neither they nor replication carry users."""
@@ -140,6 +168,18 @@ class Upkeep:
         named = [(each.name, each.address) for each in members]
         async with server_connections(named, self.layout.options, self.layout.runtime) as nodes:
             return {itself.id: itself for itself in [own_view(await ask_cluster_nodes(node)) for node in nodes]}
+
+
+async def _end_sync(cluster: ClusterConnections, nodes: Sequence[Address], timeout_s: float) -> None:
+    infos = await _replication_of(cluster, nodes)
+    if any(info.get("replication_mode") == SYNC or info.get("replication_mode_named") == "0" for info in infos):
+        await replication_mode.set_mode(cluster, nodes, ASYNC, APPENDFSYNC[ASYNC])
+        await replication_mode.save_settings(cluster, nodes, ASYNC)
+        await replication_mode.wait_for_mode(cluster, nodes, ASYNC, timeout_s)
+
+
+async def _replication_of(cluster: ClusterConnections, nodes: Sequence[Address]) -> list[Mapping[str, str]]:
+    return [(await ask_info(cluster.connection(address), "replication")).info for address in nodes]
 
 
 def _is_new(node: NodeSample) -> bool:

@@ -8,6 +8,8 @@ import attrs
 from trivet_deploy.drills.recording import target_title
 from trivet_deploy.drills.targets.target import Ability, GroupTarget, Target
 from trivet_deploy.faults import clock, disk, links
+from trivet_deploy.model.info import ASYNC, MODE_SETTING, SYNC
+from trivet_deploy.model.settings import APPENDFSYNC
 from trivet_deploy.servers.backends.backend import Backend
 from trivet_deploy.servers.backends.compose import DockerBackend
 from trivet_deploy.testing.group_spec import CLUSTER, WITH_SENTINELS, GroupSpec
@@ -23,6 +25,8 @@ class TargetKind:
     layout: GroupSpec
     in_docker: bool = False
     bridge: str | None = None
+    # --set and a scenario can name another.
+    appendfsync: str = APPENDFSYNC[ASYNC]
 
     @property
     def name(self) -> str:
@@ -70,7 +74,8 @@ class TargetKind:
 
     def make(self, settings: Mapping[str, str], needs: Ability) -> Target:
         """Return a target that has not started, with the settings of a scenario. Raises LocalServerError."""
-        layout = attrs.evolve(self.layout, settings={**self.layout.settings, **self._adapted(settings)})
+        settings = {"appendfsync": self.appendfsync, **self.layout.settings, **self._adapted(settings)}
+        layout = attrs.evolve(self.layout, settings=settings)
         group = layout.group(_docker(layout) if self.in_docker else None)
         target = GroupTarget(group, layout.shape.primaries, needs, self.bridge)
         target.has_chosen_ports = bool(layout.port or layout.endpoint_port)
@@ -93,7 +98,7 @@ class TargetKind:
 
 
 def _docker(layout: GroupSpec) -> Backend:
-    return DockerBackend({**layout.settings, "replication-mode": "sync"} if layout.sync else layout.settings)
+    return DockerBackend({**layout.settings, MODE_SETTING: SYNC if layout.sync else ASYNC})
 
 
 _WATCHED_CLUSTER = GroupSpec(attrs.evolve(CLUSTER, sentinels=3))

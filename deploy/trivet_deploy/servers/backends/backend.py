@@ -41,7 +41,8 @@ class Backend(ABC):
     name: str
     is_trivet = True
     has_own_network = False
-    default_settings = ""
+    # The servers stand in for the user's Redis, so they have its defaults.
+    default_settings = "replication-mode async\nappendfsync everysec\n"
     timeout_s = 30.0
     poll_interval_s = 0.01
 

@@ -5,7 +5,7 @@ import secrets
 from collections.abc import Callable
 from pathlib import Path
 
-from trivet_deploy.model.info import ASYNC, MODE_SETTING
+from trivet_deploy.model.info import MODE_SETTING
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.plan import (
     ClusterPlan,
@@ -20,6 +20,7 @@ from trivet_wire.config_text import config_line, config_lines, file_text, lines_
 from trivet_wire.process.files import replace_file, temporary_path
 
 _SECRET = "cluster-secret"
+_INHERITED = (_SECRET, "aof-history-", MODE_SETTING, "appendfsync")
 
 
 def config_path(folder: Path, server: ServerPlan) -> Path:
@@ -45,6 +46,10 @@ def data_directory(folder: Path, server: ServerPlan) -> Path:
 def write_configuration(folder: Path, server: ServerPlan, plan: ClusterPlan) -> None:
     """Write a server's file if it is missing. Else only correct `dir`, because servers save their state there."""
     path = config_path(folder, server)
+    # This keeps other users from data and logs, also where they can enter the cluster's folder.
+    path.parent.mkdir(mode=0o700, exist_ok=True)
+    if path.parent.stat().st_uid == os.getuid():
+        path.parent.chmod(0o700)
     if path.exists():
         directory = str(data_directory(folder, server))
         text = edited(path, lambda words: ["dir", directory] if words[0] == "dir" else words)
@@ -53,31 +58,17 @@ def write_configuration(folder: Path, server: ServerPlan, plan: ClusterPlan) -> 
         return
     if isinstance(server, NodePlan):
         text = node_config(server, plan, path.parent) + config_lines(*_inherited_settings(folder, plan).items())
-        text += _mode_line(saved_mode(folder, plan))
     elif isinstance(server, ProxyPlan):
         text = proxy_config(server, path.parent)
     else:
         text = sentinel_config(server, plan, path.parent)
-    path.parent.mkdir(exist_ok=True)
     write_private(path, text, durably=False)
 
 
 def saved_mode(folder: Path, plan: ClusterPlan) -> str:
-    """Return the replication mode in the nodes' files. Only they have it, because CONFIG REWRITE can change it."""
+    """Return the replication mode in the nodes' files, where CONFIG REWRITE can change it. Empty if they name none."""
     modes = (_saved_settings(folder, node).get(MODE_SETTING) for node in plan.nodes)
-    return next(filter(None, modes), ASYNC)
-
-
-def save_mode(folder: Path, plan: ClusterPlan, mode: str) -> None:
-    """Write the replication mode to the files of all nodes."""
-    for path in (config_path(folder, node) for node in plan.nodes):
-        text = edited(path, lambda words: [] if words[0].lower() == MODE_SETTING else words)
-        replace_file(path, [to_bytes(_mode_line(mode) + text)])
-
-
-def _mode_line(mode: str) -> str:
-    # Earlier releases do not know the setting.
-    return "" if mode == ASYNC else config_lines((MODE_SETTING, mode))
+    return next(filter(None, modes), "").lower()
 
 
 def write_private(path: Path, text: str, durably: bool = True) -> None:
@@ -99,14 +90,14 @@ def edited(path: Path, edit: Callable[[list[str]], list[str]]) -> str:
 
 
 def _inherited_settings(folder: Path, plan: ClusterPlan) -> dict[str, str]:
-    """Return the secret of the bus and the limits of the history: those of the other nodes, or new ones for the first.
+    """Return the bus secret, the history's limits and the durability of the other nodes, or those for the first.
 
     They are in the file and not on the command line, so that CONFIG REWRITE can save other values. A cluster of an
     earlier release has no history, and gets none.
     """
     for node in plan.nodes:
         if saved := _saved_settings(folder, node):
-            return {name: value for name, value in saved.items() if name.startswith((_SECRET, "aof-history-"))}
+            return {name: value for name, value in saved.items() if name.startswith(_INHERITED)}
     secret = {_SECRET: secrets.token_hex(32)} if plan.shape.is_cluster and plan.options.password else {}
     return secret | ({"aof-history-seconds": "3600"} if plan.shape.persistent else {})
 

@@ -38,7 +38,7 @@ from trivet_deploy.servers.backends.trivet import TrivetBackend
 from trivet_deploy.servers.launcher import settings
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.certificates import NoCertificates, make_certificates
-from trivet_deploy.servers.launcher.folders import config_path, save_mode, saved_mode, write_configuration
+from trivet_deploy.servers.launcher.folders import config_path, saved_mode, write_configuration
 from trivet_deploy.servers.launcher.known import remember
 from trivet_deploy.servers.launcher.plan import (
     CERTIFICATE_FOLDER,
@@ -96,7 +96,7 @@ class UpCluster:
     plan: ClusterPlan
     processes: dict[str, ProcessId]
     formed: bool
-    # The replication mode that the user has asked for, if any.
+    # The replication mode that this start has written to the nodes' files, if any.
     mode: str = ""
 
     def log_path(self, name: str) -> Path:
@@ -138,7 +138,7 @@ def launch(
         if only is None:
             state = attrs.evolve(state, plan=settings.save_password(folder.resolve(), state.plan))
         if mode:
-            save_mode(folder.resolve(), state.plan, mode)
+            settings.save_mode(folder.resolve(), state.plan, mode, durably=state.formed)
         if state.plan.options.tls:
             _make_certificates(folder, state.plan)
         # Save first, so that `trivet down` finds the cluster even if this launch is interrupted.
@@ -267,20 +267,37 @@ async def _form_and_wait(cluster: UpCluster) -> list[AddedNode]:
     if cluster.formed and not layout.is_cluster:
         # A primary without replicas looks ready while it still loads, and may yet find its files damaged.
         await wait_until_answering(layout, timeout_s)
+    if not (
+        absent or saved_mode(cluster.folder, cluster.plan) or settings.obstacle_to_sync(cluster.folder, cluster.plan)
+    ):
+        await _switch_mode(cluster, [node.address for node in cluster.plan.added])
     return absent
 
 
 async def _switch_mode(cluster: UpCluster, added: list[Address]) -> None:
-    """Give the mode to the nodes that have not read it from their files."""
+    """Give the cluster's mode to the nodes that have not read it from their files. Without one, give the default.
+
+    Nodes that have run without a mode get the default only when they are ready, because synchronous replication
+    must not begin during a failure.
+    """
     # A new cluster does not need these modules, and should start fast.
     from trivet_deploy.admin.cluster import replication_mode, view  # noqa: PLC0415
 
-    nodes = [*(node.address for node in cluster.plan.nodes), *added]
-    servers = view.ClusterConnections(nodes[0], cluster.plan.options.client_options(), echo)
+    folder, plan = cluster.folder.resolve(), cluster.plan
+    nodes = [*(node.address for node in plan.nodes), *added]
+    servers = view.ClusterConnections(nodes[0], plan.options.client_options(), echo)
     try:
-        await replication_mode.set_mode(servers, nodes, cluster.mode)
-        await replication_mode.save_settings(servers, added, cluster.mode)
-        await replication_mode.wait_for_mode(servers, nodes, cluster.mode, _READY_TIMEOUT_S)
+        if not cluster.mode and (obstacle := await replication_mode.obstacle_to_default(servers, nodes)):
+            echo(obstacle)
+            return
+        mode = cluster.mode or SYNC
+        fsync = settings.mode_settings(folder, plan, mode).get("appendfsync", "")
+        await replication_mode.set_mode(servers, nodes, mode, fsync if cluster.mode else "")
+        await replication_mode.save_settings(servers, added, mode)
+        await replication_mode.wait_for_mode(servers, nodes, mode, _READY_TIMEOUT_S)
+        if not cluster.mode:
+            with _write_errors(folder):
+                settings.save_mode(folder, plan, mode)
     except (view.ClusterProblem, ErrorReply, ConnectionRejected, *UNREACHABLE) as error:
         raise NotReady(describe(error)) from error
     finally:

@@ -65,6 +65,11 @@ class Options:
         if self.announce and not re.fullmatch(r"[\w.:-]+", self.announce):
             raise PlanError(f"{self.announce!r} is neither a host name nor an address")
 
+    @property
+    def is_reachable(self) -> bool:
+        """Whether other machines can connect to the servers."""
+        return not all(map(is_loopback, self.bind.split()))
+
     def client_options(self) -> ClientOptions:
         """Return the options for connections to the ports without TLS."""
         return ClientOptions(password=self.password or None)
@@ -159,6 +164,10 @@ class ClusterPlan:
         named = (server for server in servers if text in (server.name, str(server.port), str(server.address)))
         return next(named, None)
 
+    def chosen(self, name: str) -> str:
+        """Return the latest value that `--set` has given to a setting, or an empty text."""
+        return {key.lower(): value for key, value in (*self.saved_settings, *self.options.settings)}.get(name, "")
+
     def is_own_host(self, host: str) -> bool:
         """Return whether the servers know each other by this host."""
         return host in ("", LOOPBACK, self.options.announce)
@@ -252,6 +261,15 @@ def check_ports(plan: ClusterPlan) -> None:
             uses[port] = use
 
 
+def check_access(plan: ClusterPlan) -> None:
+    """Raise PlanError if the servers would listen for other machines, and nothing says who may use them."""
+    if plan.options.is_reachable and not (plan.options.password or plan.chosen("protected-mode")):
+        raise PlanError(
+            f"with --bind {plan.options.bind!r}, other machines can reach the servers, so they need --password. "
+            "To let everybody read and delete the data instead, add --set protected-mode=no"
+        )
+
+
 def node_config(node: NodePlan, plan: ClusterPlan, folder: Path) -> str:
     """Return a node's configuration file. `folder` is for its data."""
     settings = Configuration(plan.shape, Purpose.LOCAL, has_proxy=bool(plan.proxies)).node_settings()
@@ -282,11 +300,8 @@ def upstream_lines(plan: ClusterPlan, name: str = "") -> list[Line]:
 
 
 def default_settings(plan: ClusterPlan) -> list[Setting]:
-    """Return what `--bind` and `--tls` need unless the user has chosen otherwise. Paths start at a server's folder."""
+    """Return what `--tls` needs unless the user has chosen otherwise. Paths start at a server's folder."""
     settings = []
-    if not all(map(is_loopback, plan.options.bind.split())):
-        # Without a password, servers refuse clients of other machines, unless this is off.
-        settings.append(("protected-mode", "no"))
     if plan.options.tls:
         files = {"tls-ca-cert-file": AUTHORITY, "tls-cert-file": CERTIFICATE, "tls-key-file": KEY}
         settings += [(name, f"../{CERTIFICATE_FOLDER}/{file}") for name, file in files.items()]
@@ -309,12 +324,16 @@ def start_options(
     lines: list[Line] = [("bind", *addresses)]
     if not isinstance(server, ProxyPlan):
         lines.append(("requirepass", options.password))
-        if not all(map(is_loopback, addresses)):
+        if options.is_reachable:
             lines.append(("nat-gateway", gateway))
     if plan.has_tls(server):
         lines += _tls_lines(server, plan)
     if not isinstance(server, NodePlan):
-        lines += [pair for pair in default_settings(plan) if plan.has_tls(server) or not pair[0].startswith("tls-")]
+        lines += default_settings(plan) if plan.has_tls(server) else []
+        if options.is_reachable:
+            # A proxy has no password of its own: the primary asks for it.
+            is_guarded = isinstance(server, ProxyPlan) and options.password
+            lines.append(("protected-mode", "no" if is_guarded else plan.chosen("protected-mode") or "yes"))
     if isinstance(server, ProxyPlan):
         lines += upstream_lines(plan)
     elif isinstance(server, SentinelPlan):

@@ -6,14 +6,25 @@
 A setting replaces the lines that it outdates, and stands at the end of the file.
 """
 
+import contextlib
 from collections.abc import Callable, Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
 import attrs
 
-from trivet_deploy.servers.launcher.folders import config_path, edited, write_private
-from trivet_deploy.servers.launcher.plan import ClusterPlan, NodePlan, ServerPlan, Setting, default_settings
+from trivet_deploy.model.info import MODE_SETTING
+from trivet_deploy.model.settings import APPENDFSYNC
+from trivet_deploy.servers.launcher.folders import config_path, edited, saved_mode, write_private
+from trivet_deploy.servers.launcher.plan import (
+    ClusterPlan,
+    NodePlan,
+    ServerPlan,
+    Setting,
+    default_settings,
+    sync_obstacle,
+)
+from trivet_node.config import in_sync
 from trivet_node.config.loading import ConfigError, load_config
 from trivet_node.config.settings import SETTINGS
 from trivet_wire.config_text import Line, config_line, config_lines, file_text, lines_of, setting_lines, words_of
@@ -77,6 +88,38 @@ def would_change(folder: Path, plan: ClusterPlan, settings: Iterable[Setting]) -
     nodes = [node for node in plan.nodes if config_path(folder, node).exists()]
     saved = [overriding + _saved(folder, node, subjects - _subjects(waiting)) for node in nodes]
     return any(_meaning(lines) != _meaning(wanted) for lines in saved)
+
+
+def save_mode(folder: Path, plan: ClusterPlan, mode: str, *, durably: bool = True) -> None:
+    """Write the replication mode to the files of all nodes. Raises OSError."""
+    lines = _lines(mode_settings(folder, plan, mode).items())
+    for node in plan.nodes:
+        _replace(folder, node, _subjects(lines), lines, durably=durably)
+
+
+def mode_settings(folder: Path, plan: ClusterPlan, mode: str) -> dict[str, str]:
+    """Return what a switch to `mode` sets. It keeps an `appendfsync` of the user."""
+    former = saved_mode(folder, plan)
+    saved = {words[-1].lower() for node in plan.nodes for words in _saved(folder, node, {("appendfsync",)})}
+    is_kept = plan.chosen("appendfsync") or saved - {APPENDFSYNC.get(former)}
+    return {MODE_SETTING: mode} | ({} if is_kept else {"appendfsync": APPENDFSYNC[mode]})
+
+
+def obstacle_to_sync(folder: Path | None, plan: ClusterPlan) -> str:
+    """Return why the nodes could not start with synchronous replication, or an empty text.
+
+    A cluster without a `folder` is new.
+    """
+    subjects = {(row.name,) for row in SETTINGS.values() if row.attribute in in_sync.ATTRIBUTES} - {(MODE_SETTING,)}
+    given = [words for words in _lines(plan.options.settings) if _subject(words) in subjects]
+    for node in plan.nodes:
+        lines = [*(_saved(folder, node, subjects) if folder else ()), *given]
+        # A node reports a wrong line itself.
+        with contextlib.suppress(ConfigError):
+            config = load_config([f"--{config_line(*words)}" for words in lines], lambda _: [])
+            if conflict := in_sync.sync_conflict(config):
+                return conflict
+    return sync_obstacle(plan.shape, ())
 
 
 def current(folder: Path, plan: ClusterPlan, name: str) -> list[Setting]:

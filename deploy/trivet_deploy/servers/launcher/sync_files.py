@@ -1,42 +1,92 @@
 """The state files of synchronous replication in the folder of a stopped cluster.
 
-A node with copied files is no member, because its shard may have newer writes. If all nodes are copies, the cluster
-was copied as a whole, and no node has newer writes. Then the members that had all their data on disk stay members.
+Here all files lie side by side and no server runs, so the launcher knows what no single server can know.
 """
 
+from collections.abc import Iterator
 from pathlib import Path
 
 import attrs
 
-from trivet_deploy.servers.launcher.folders import data_directory, write_private
-from trivet_deploy.servers.launcher.plan import ClusterPlan, ServerPlan
+from trivet_deploy.servers.launcher.folders import config_path, data_directory, write_private
+from trivet_deploy.servers.launcher.plan import ClusterPlan, ServerPlan, sentinel_config
 from trivet_deploy.servers.launcher.renames import rename_all
-from trivet_node.server.synchronous.machine.identity import encode_state, parse_state
+from trivet_node.server.synchronous.machine.identity import SavedState, encode_state, parse_state
+from trivet_wire.config_text import config_lines, file_text, lines_of, words_of
 from trivet_wire.process.linux import directory_id
+from trivet_wire.record.messages import Record, Vote, encode, parse_vote, sentinel_id
 
 
 def state_paths(folder: Path, server: ServerPlan) -> list[Path]:
     return sorted(data_directory(folder, server).glob("*.in-sync"))
 
 
-def adopt_copy(folder: Path, plan: ClusterPlan) -> bool:
-    """Keep the members if the whole cluster is a copy. Return whether that has changed a file. Raises OSError."""
+def _states(folder: Path, plan: ClusterPlan) -> dict[Path, SavedState]:
+    """Return the state files of all nodes. Raises ValueError if one is missing, damaged or in another place."""
     if plan.added:
-        return False
+        raise ValueError("the files of added nodes are unknown")
+    states = {}
+    for node in plan.nodes:
+        (path,) = state_paths(folder, node)
+        states[path] = parse_state(path.read_text())
+    return states
+
+
+def adopt_copy(folder: Path, plan: ClusterPlan) -> bool:
+    """Keep the members if the whole cluster is a copy. Return whether that has changed a file. Raises OSError.
+
+    A node with copied files is no member, because its shard may have newer writes. If all nodes are copies, none has.
+    Each node still checks at its start whether its files are complete.
+    """
     texts = {}
-    for node in plan.own_nodes:
-        try:
-            (path,) = state_paths(folder, node)
+    try:
+        for path, saved in _states(folder, plan).items():
             (files,) = (one for one in path.parent.iterdir() if one.is_dir() and path.name.startswith(f"{one.name}-"))
-            saved = parse_state(path.read_text())
-        except ValueError:
-            return False
-        files_id = directory_id(str(files))
-        if files_id == saved.files_id:
-            return False
-        if saved.is_durable and saved.record is not None and saved.record.members:
-            texts[path] = encode_state(attrs.evolve(saved, files_id=files_id))
+            files_id = directory_id(str(files))
+            if files_id == saved.files_id:
+                return False
+            if saved.record is not None and saved.record.members:
+                texts[path] = encode_state(attrs.evolve(saved, files_id=files_id))
+    except ValueError:
+        return False
     for path, text in texts.items():
         write_private(path.with_suffix(".new"), text)
     rename_all(folder, [(path.with_suffix(".new"), path) for path in texts])
     return bool(texts)
+
+
+def restore_voters(folder: Path, plan: ClusterPlan) -> list[str]:
+    """Give sentinels without a file the names and votes of the lost voters. Return those sentinels. Raises OSError.
+
+    A node saves each version of its shard's configuration before it acts on it. So the latest version in any file is
+    the last that has had an effect, and the voters may forget all else.
+    """
+    lost = [each for each in plan.sentinels if not config_path(folder, each).exists()]
+    try:
+        states = _states(folder, plan).values() if lost else ()
+        votes = [vote for each in plan.sentinels if each not in lost for vote in _votes(config_path(folder, each))]
+    except ValueError:
+        return []
+    known = [(plan.monitored_name + f"-{one.shard_id[:8]}" * bool(one.shard_id), one.record) for one in states]
+    known += [(group, record) for group, _, record in votes]
+    records = [(group, record) for group, record in known if record is not None]
+    latest = dict(sorted(records, key=lambda pair: pair[1].version))
+    tokens = {token for _, token, _ in votes}
+    voters = {name for record in latest.values() for name in record.voters if name.partition("-")[2] not in tokens}
+    if len(voters) > len(lost) or len({record.id for _, record in records}) != len(latest):
+        return []
+    for sentinel, voter in zip(lost, sorted(voters), strict=False):
+        path, token = config_path(folder, sentinel), voter.partition("-")[2]
+        lines = [("sentinel", "vote", group, token, encode(Vote(record))) for group, record in latest.items()]
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        own = config_lines(("sentinel", "myid", sentinel_id(voter)), *lines)
+        write_private(path, sentinel_config(sentinel, plan, path.parent) + own)
+    return [sentinel.name for sentinel in lost[: len(voters)]]
+
+
+def _votes(path: Path) -> Iterator[tuple[str, str, Record | None]]:
+    """Yield the group, the token and the decided record of each vote in a sentinel's file. Raises ValueError."""
+    for words in map(words_of, lines_of(file_text(path.read_bytes()))):
+        if words and words[:2] == ["sentinel", "vote"]:
+            group, token, vote = words[2:]
+            yield group, token, parse_vote(vote).decided

@@ -11,7 +11,8 @@ def in_sync_fields(server: Server) -> list[tuple[str, str]]:
     in_sync = server.synchronous.in_sync
     fields = [("replication_mode", server.config.replication_mode)]
     if in_sync.state is State.OFF or server.checks & CHECK_LOADING != 0:
-        return fields
+        # Tools give their default only to nodes whose user has named no mode.
+        return [*fields, ("replication_mode_named", "1" if server.config.replication_mode else "0")]
     decided = in_sync.configuration
     state, reason = _state_and_reason(server)
     held = server.held_replies

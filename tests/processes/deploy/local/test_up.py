@@ -207,7 +207,7 @@ def test_the_options_of_a_failed_start_do_not_count_for_the_next_one(place: Plac
     small = ("--detach", "--replicas", "0", "--sentinels", "0")
     place.folder.mkdir()
     (place.folder / "notes").touch()
-    wrong = started(place.up(*small, "--bind", "nohost"))
+    wrong = started(place.up(*small, "--bind", "nohost", "--password", "x"))
     assert wrong.returncode == 1
     assert "nohost" in wrong.stderr
     assert [path.name for path in place.folder.iterdir()] == ["notes"]
@@ -215,7 +215,7 @@ def test_the_options_of_a_failed_start_do_not_count_for_the_next_one(place: Plac
     assert call(place.port, "SET", "key:0", "old") == b"OK"
 
     assert place.run("down").returncode == 0
-    assert "nohost" in started(place.up("--detach", "--bind", "nohost")).stderr
+    assert "nohost" in started(place.up("--detach", "--bind", "nohost", "--password", "x")).stderr
     again = started(place.up("--detach"))
     assert again.returncode == 0, again.stderr
     assert call(place.port, "GET", "key:0") == b"old"
@@ -226,7 +226,12 @@ def test_a_failed_start_deletes_nothing_that_was_there_before(place: Place) -> N
     own = place.folder / "tls" / "own.key"
     own.parent.mkdir(parents=True)
     own.touch()
-    assert started(place.up("--detach", "--replicas", "0", "--sentinels", "0", "--bind", "nohost")).returncode == 1
+    assert (
+        started(
+            place.up("--detach", "--replicas", "0", "--sentinels", "0", "--bind", "nohost", "--password", "x")
+        ).returncode
+        == 1
+    )
     assert own.exists()
     assert started(place.up("--detach", "--replicas", "0", "--sentinels", "0")).returncode == 0
 

@@ -134,6 +134,9 @@ class _Node(GroupNode):
 
 
 class StoreBackend(ThreadBackend):
+    # A store holds real data, so it has the defaults of a node.
+    default_settings = ""
+
     def __init__(self, path: Path, umask: int) -> None:
         super().__init__()
         self._disk = DirectoryDisk(path, umask)

@@ -1,0 +1,135 @@
+"""`trivet up` and `trivet form` keep acknowledged writes by default, and store any other choice."""
+
+import contextlib
+import shutil
+import stat
+
+import pytest
+
+from tests.operation.site import TIMEOUT_S, Site
+from tests.releases.servers import running, server_of
+from tests.releases.versions import CHECKOUT
+from tests.support.processes import HOST, wait_until
+from trivet_deploy.servers.launcher import state as state_file
+from trivet_deploy.servers.supervisor.processes import kill_all
+from trivet_wire.addresses import Address
+from trivet_wire.reply_parsing import info_fields
+
+pytestmark = pytest.mark.long
+
+DURABLE, LIKE_REDIS = {("sync", "always", "2")}, {("async", "everysec", None)}
+LAYOUTS = pytest.mark.parametrize("layout", ["--primaries=1", "--no-cluster"])
+
+
+@pytest.fixture
+def site(tmp_path):
+    with contextlib.closing(Site(tmp_path)) as site:
+        yield site
+
+
+def durability(site, addresses=()):
+    """Return the mode, `appendfsync` and the number of members that the nodes have."""
+    found = set()
+    for address in addresses or [node.address for node in site.plan.nodes]:
+        info = info_fields(site.call(address, "INFO", "replication"))
+        appendfsync = site.call(address, "CONFIG", "GET", "appendfsync")[1].decode()
+        found.add((info["replication_mode"], appendfsync, info.get("sync_members") if "sync_state" in info else None))
+    return found
+
+
+def primary(site):
+    return next(node.address for node in site.plan.nodes if site.call(node.address, "ROLE")[0] == b"master")
+
+
+def crash(site):
+    kill_all(state_file.load(site.folder).running().values())
+
+
+def test_up_is_durable_unless_another_choice_is_stored(site):
+    site.create("--no-cluster")
+    assert durability(site) == DURABLE
+    assert "End that mode first" in site.trivet("down") + site.trivet(
+        "up", "--dir", site.folder, "--set=appendonly=no", status=1
+    )
+    site.up("--no-sync")
+    site.trivet("down")
+    assert "can lose" in site.up()
+    assert durability(site) == LIKE_REDIS
+    site.trivet("cluster", "replication", "sync")
+    assert durability(site) == DURABLE
+    site.trivet("cluster", "replication", "async")
+    site.trivet("down")
+    site.up()
+    assert durability(site) == {("async", "always", None)}
+
+
+@pytest.mark.parametrize(
+    ("option", "loss"),
+    [
+        ("--replicas=0", "without replicas, the loss of a disk loses"),
+        ("--sentinels=0", "a failover can lose acknowledged writes; synchronous replication needs at least 3"),
+        ("--set=appendonly=no", "a restart or a failover can lose"),
+        ("--set=replica-read-only=no", "a failover can lose acknowledged writes; synchronous replication needs 'rep"),
+    ],
+)
+def test_a_layout_that_cannot_be_synchronous_starts_and_says_what_it_can_lose(site, option, loss):
+    assert loss in site.up("--port", 0, "--sentinel-port", 0, "--no-cluster", option)
+    assert durability(site) == {("async", "always", None)}
+
+
+@LAYOUTS
+@pytest.mark.parametrize("options", [(), ("--set=appendfsync=everysec",)], ids=["default", "everysec"])
+def test_a_copy_of_idle_or_crashed_servers_starts(site, tmp_path, layout, options):
+    site.create(layout, *options)
+    site.call(primary(site), "SET", "key", "kept")
+    shutil.copytree(site.folder, tmp_path / "idle" / "cluster")
+    crash(site)
+    shutil.copytree(site.folder, tmp_path / "crashed" / "cluster")
+    for name in ("idle", "crashed"):
+        with contextlib.closing(Site(tmp_path / name)) as copy:
+            copy.up("--port", 0, "--sentinel-port", 0)
+            assert copy.call(primary(copy), "GET", "key") == b"kept"
+
+
+@LAYOUTS
+@pytest.mark.parametrize("count", [2, 3])
+def test_up_starts_after_the_loss_of_the_sentinels_folders(site, layout, count):
+    site.create(layout, "--down-after-ms", 1000)
+    first = site.plan.nodes[0]
+    site.trivet("kill", first.name)
+    other = site.plan.nodes[1].address
+    wait_until(lambda: site.call(other, "ROLE")[0] == b"master", TIMEOUT_S, "the replica takes over")
+    site.call(other, "SET", "key", "kept")
+    crash(site)
+    for sentinel in site.plan.sentinels[:count]:
+        shutil.rmtree(site.folder / sentinel.name)
+    assert "were lost" in site.up()
+    assert (primary(site), site.call(other, "GET", "key")) == (other, b"kept")
+    site.trivet("kill", site.plan.nodes[1].name)
+    wait_until(lambda: site.call(first.address, "ROLE")[0] == b"master", TIMEOUT_S, "the new voters decide")
+    assert site.call(first.address, "GET", "key") == b"kept"
+
+
+def test_other_users_cannot_enter_the_servers_folders_in_an_existing_one(site):
+    site.folder.mkdir(mode=0o755)
+    site.create("--no-cluster", "--replicas=0", "--sentinels=1")
+    assert {stat.S_IMODE(path.stat().st_mode) & 0o077 for path in site.folder.iterdir()} == {0}
+
+
+def test_form_gives_the_default_only_to_nodes_that_name_no_mode(site, tmp_path):
+    nodes = [server_of(CHECKOUT, "node", tmp_path, "cluster-enabled yes") for _ in range(2)]
+    monitor = f"sentinel monitor-cluster trivet {HOST} {nodes[0].port} 2"
+    sentinels = [server_of(CHECKOUT, "sentinel", tmp_path, monitor) for _ in range(3)]
+    addresses = [Address(HOST, node.port) for node in nodes]
+    form = ["form", *addresses, *(f"--sentinel={HOST}:{sentinel.port}" for sentinel in sentinels)]
+    with running(*nodes, *sentinels):
+        assert "needs --sentinel for 3" in site.trivet(*form[:-1])
+        assert "no failover loses" in site.trivet(*form)
+        assert durability(site, addresses) == DURABLE
+        assert all("replication-mode sync" in (node.directory / "node.conf").read_text() for node in nodes)
+        site.trivet(*form, "--no-sync")
+        for node in nodes:
+            node.stop()
+            node.start()
+        assert "has replication-mode async" in site.trivet(*form)
+        assert durability(site, addresses) == LIKE_REDIS
