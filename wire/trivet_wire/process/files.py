@@ -40,7 +40,7 @@ class SystemDisk(Disk):
         return cast(BinaryIO, open(os.dup(file.fileno()), file.mode, 0))
 
     def sync(self, file: BinaryIO, *, only_data: bool = False) -> None:
-        (linux.sync_data if only_data else os.fsync)(file.fileno())
+        linux.sync_file(file.fileno(), only_data=only_data)
 
     def begin_writeback(self, file: BinaryIO, size_bytes: int) -> None:
         """The call blocks while the disk's queue is full. So it gets a thread, but only one at a time."""
@@ -57,7 +57,7 @@ class SystemDisk(Disk):
     def sync_directory(self, path: Path) -> None:
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            os.fsync(fd)
+            linux.sync_file(fd)
         finally:
             os.close(fd)
 

@@ -3,7 +3,7 @@
     on Linux                                   elsewhere
     epoll                                      `selectors`; see poller.py
     sizes in /proc                             psutil
-    fdatasync                                  fsync
+    fdatasync                                  fsync; on macOS also F_FULLFSYNC
     memfd_create                               a temporary file
     CPU time of a thread                       that of the process
     CPU clock of another process               psutil, which may count in ticks
@@ -129,12 +129,22 @@ def mount_points() -> set[str]:
     return {os.fsdecode(line.split(b" ")[4]) for line in lines}
 
 
-def sync_data(fd: int) -> None:
-    """Write the contents of a file to disk. Raises OSError."""
-    if IS_PORTABLE:
-        os.fsync(fd)
-    else:
+def sync_file(fd: int, *, only_data: bool = False) -> None:
+    """Write a file or directory to disk. Raises OSError."""
+    if only_data and not IS_PORTABLE:
         os.fdatasync(fd)
+        return
+    os.fsync(fd)
+    if sys.platform == "darwin":
+        import fcntl  # noqa: PLC0415 (Windows lacks it)
+
+        # There, fsync leaves the data in the drive's cache.
+        try:
+            fcntl.fcntl(fd, fcntl.F_FULLFSYNC)
+        except OSError as error:
+            # Network shares and some external drives cannot do more than fsync.
+            if error.errno not in (errno.ENOTSUP, errno.EINVAL, errno.ENOTTY):
+                raise
 
 
 def begin_writeback(fd: int, size_bytes: int) -> bool:
