@@ -75,6 +75,19 @@ def test_members():
             assert primary.call("SET", "key", 1) == b"OK"
 
 
+def test_a_missing_right_and_a_slow_member():
+    with LocalSentinels(server="simulated", sync=True) as group:
+        entry, (primary, replica) = sentinels_of(group)[0], pair_of(group)
+        run(replica, "ACL SETUSER default -replconf")
+        with advised(entry, "cannot-vote", "+replconf") as right:
+            replica.call("ACL", "SETUSER", "default", *right)
+        group.slow_down(replica.address.port, 35)
+        for _ in range(100):
+            run(primary, "INCR key")
+        with advised(entry, "slow-member", "network"):
+            group.heal()
+
+
 @pytest.mark.parametrize(("setting", "value"), [("aof-history-max-size", "1gb"), ("aof-history-seconds", 1)])
 def test_a_short_history(setting, value):
     settings = {"appendonly": "yes", "aof-history-seconds": 10, "aof-history-max-size": 100}

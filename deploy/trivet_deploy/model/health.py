@@ -147,6 +147,15 @@ def _claims(sample: FleetSample) -> Counter[int]:
 # Rules about the next failover. It needs a replica that may take over, and the votes of sentinels or primaries.
 
 
+_REFUSED_BY: Final = "votes-refused-by"
+
+
+def cannot_vote(sample: FleetSample) -> Iterator[str]:
+    for sentinel in sample.sentinels:
+        if nodes := [node for group in sentinel.groups for node in group.get(_REFUSED_BY, "").split()]:
+            yield f"sentinel {sentinel.address} cannot vote: its user lacks +replconf on {', '.join(nodes)}"
+
+
 def no_quorum(sample: FleetSample) -> Iterator[str]:
     answering, needed = voters(sample)
     if len(answering) < needed:
@@ -159,8 +168,10 @@ def no_quorum(sample: FleetSample) -> Iterator[str]:
     elif replicas and not sample.sentinels and all("nofailover" in view.flags for view in replicas):
         yield "all replicas leave failovers to sentinels, and none was found"
     for sentinel in sample.sentinels:
-        if sentinel.without_quorum:
-            yield f"sentinel {sentinel.address} reaches too few others for {', '.join(sentinel.without_quorum)}"
+        # cannot_vote() reports these.
+        refused = {group["name"] for group in sentinel.groups if _REFUSED_BY in group}
+        if names := [name for name in sentinel.without_quorum if name not in refused]:
+            yield f"sentinel {sentinel.address} reaches too few others for {', '.join(names)}"
     # A sentinel without the group, or with another primary for it, answers PING. So CKQUORUM counts it, too.
     unknown = sum(bool(sentinel.is_out_of_reach or sentinel.refused) for sentinel in sample.sentinels)
     for primary in sample.owners:
@@ -477,7 +488,14 @@ def no_member(sample: FleetSample) -> Iterator[str]:
     for primary in sample.owners:
         for replica in sample.replicas_of(primary) if is_active(primary.info) else ():
             if replica.info.get("sync_is_member") != "1":
-                yield f"replica {replica.address} is no member, so it cannot replace {primary.address}"
+                problem = f"replica {replica.address} is no member, so it cannot replace {primary.address}"
+                yield ": ".join(filter(None, (problem, replica.info.get("sync_reason"))))
+
+
+def slow_member(sample: FleetSample) -> Iterator[str]:
+    for primary in sample.owners:
+        for address in primary.info.get("sync_slow_members", "").split():
+            yield f"replica {address} is slow, and the clients of {primary.address} wait for it most of the time"
 
 
 def obstacles(sample: FleetSample, mode: str) -> list[str]:
@@ -722,6 +740,13 @@ RULES: Final = (
         "Restore the network between these nodes. The older claim then loses its writes.",
     ),
     Rule(
+        "cannot-vote",
+        CRITICAL,
+        cannot_vote,
+        "Send these nodes `ACL SETUSER NAME +replconf` for the sentinels' auth-user, then `CONFIG REWRITE`, or with an "
+        "aclfile `ACL SAVE`. Without a majority of votes, the failure of any member stops its shard.",
+    ),
+    Rule(
         "sync-waiting",
         CRITICAL,
         waiting,
@@ -761,7 +786,13 @@ RULES: Final = (
         "no-member",
         WARNING,
         no_member,
-        "If it lasts, check that the replica has replication-mode sync, and that most sentinels run.",
+        "If it lasts, give the replica appendonly yes and replication-mode sync, and check that most sentinels run.",
+    ),
+    Rule(
+        "slow-member",
+        WARNING,
+        slow_member,
+        "Check the replica's CPU time, disk and network. If it stays slow, replace it by another one.",
     ),
     Rule("lost-voter", WARNING, lost_voter, lost_voter_advice),
     Rule(

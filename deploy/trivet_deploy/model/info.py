@@ -67,7 +67,7 @@ def sync_problem(info: Mapping[str, str]) -> str:
         return "loading" if info.get("replication_mode") == SYNC else ""
     if not is_active(info):
         return ": ".join(filter(None, (f"sync {info['sync_state']}", info.get("sync_reason"))))
-    return "no member" if info.get("replication_mode") == SYNC and info.get("sync_is_member") != "1" else ""
+    return "" if info.get("sync_is_member") == "1" else ": ".join(filter(None, ("no member", info.get("sync_reason"))))
 
 
 def sync_state(info: Mapping[str, str]) -> str:

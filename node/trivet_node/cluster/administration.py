@@ -22,6 +22,10 @@ _HOST: Final = re.compile(r"[0-9a-zA-Z.:_-]{1,255}\Z")
 _PORT_MAX: Final = 65535
 _IPV4_NUMBERS: Final = 4
 _IPV4_NUMBER_MAX: Final = 255
+_NEEDED_BY_SHARD: Final = (
+    b"ERR This replica may have the only copy of acknowledged writes, or is taking over. "
+    b"Try again when it follows its primary, or has replaced it"
+)
 
 
 def apply_options(state: ClusterState, options: ClusterOptions) -> None:
@@ -110,6 +114,8 @@ def replicate(state: ClusterState, node_id: str, has_keys: bool) -> None:
         raise CommandError(b"ERR I can only replicate a master, not a replica.")
     if state.myself.is_primary() and (state.myself.slots or has_keys):
         raise CommandError(b"ERR To set a master the node must be empty and without assigned slots.")
+    if primary.shard_id != state.myself.shard_id and state.may_be_only_copy():
+        raise CommandError(_NEEDED_BY_SHARD)
     become_replica(state, primary)
     # After a power failure, the node must not have the new primary's data in its old role.
     state.todo |= SAVE_DURABLY
@@ -183,6 +189,8 @@ def reset(state: ClusterState, hard: bool, redirects: bool = False) -> None:
     If it `redirects`, the node goes on sending clients to the last owners of the slots.
     """
     myself = state.myself
+    if state.is_record_candidate and state.may_be_only_copy():
+        raise CommandError(_NEEDED_BY_SHARD)
     if not redirects:
         state.former_owners = []
     elif state.table.assigned:

@@ -25,7 +25,7 @@ def migrate_if_needed(state: ClusterState) -> None:
     primary = state.primary_of(state.myself)
     if primary is None or not state.options.allow_replica_migration:
         return
-    if state.follows_record and state.primary_link_down_ms != 0:
+    if state.is_record_candidate or (state.follows_record and state.primary_link_down_ms != 0):
         # This node may have the only copy of acknowledged writes.
         return
     replicas = _working_replicas(state)

@@ -218,6 +218,9 @@ class ClusterState:
         # The shard's record names its primary. Only that node may outdate the claims of the others.
         self.follows_record: bool = False
         self.may_renew_claim: bool = True
+        # The record names this replica as a member. The next version may name it as the only one, at its own proposal.
+        self.is_in_record: bool = False
+        self.is_record_candidate: bool = False
         # When this process last took over from a primary.
         self.promoted_ms: int = NEVER
         # Since when this primary refuses writes because it cannot write its files; NEVER if it can.
@@ -291,6 +294,11 @@ class ClusterState:
         """Return the slots of this node's shard."""
         primary = self.shard_primary(self.myself)
         return 0 if primary is None else primary.slots
+
+    def may_be_only_copy(self) -> bool:
+        """Return whether a synchronous shard could not go on without this replica's data, now or after a vote."""
+        is_needed = self.is_record_candidate or (self.is_in_record and self.primary_link_down_ms != 0)
+        return is_needed and self.myself.is_replica() and self.shard_slots() != 0
 
     def shard_of(self, node: ClusterNode) -> list[ClusterNode]:
         """Return the other nodes of the node's shard."""

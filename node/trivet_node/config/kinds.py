@@ -150,7 +150,7 @@ class Text(Kind[str]):
 
 
 class Choice(Kind[str]):
-    """One of the words in `choices`. Case does not matter."""
+    """One of the words in `choices`. Case does not matter. An empty default means no choice, and shows as the first."""
 
     def __init__(self, *choices: str) -> None:
         self.choices = choices
@@ -159,7 +159,10 @@ class Choice(Kind[str]):
         return parse_choices(words, self.choices)[0]
 
     def show(self, value: str) -> str:
-        return value
+        return value or self.choices[0]
+
+    def lines(self, name: str, value: str) -> list[str]:
+        return super().lines(name, value) if value else []
 
 
 class OomScoreKind(Choice):

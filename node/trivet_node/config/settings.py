@@ -334,8 +334,8 @@ class Config:
     replica_recovery_wait: int = setting(_NATURAL, 1500)
     # Only in Trivet: how many files a replica keeps of data that was newer than its primary's. 0: none, as in Redis.
     replica_replaced_files: int = setting(_NATURAL, 2)
-    # Only in Trivet: see server/synchronous/machine/in_sync_set.py.
-    replication_mode: str = setting(Choice("async", "sync"), "async")
+    # Only in Trivet: see server/synchronous/. Empty if the user names none: the node then follows its shard.
+    replication_mode: str = setting(Choice("async", "sync"), "")
     # Only in Trivet: the limits of receipts. The count is that of unconnected sessions; the age is in seconds.
     receipts_max_memory: int = setting(_BYTES, 64 * _MB)
     receipts_max_sessions: int = setting(_NATURAL, 100_000)

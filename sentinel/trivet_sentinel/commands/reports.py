@@ -8,6 +8,7 @@ it, and so has a replica that has missed writes.
 from collections.abc import Iterable
 from typing import Final
 
+from trivet_sentinel.machine.record import refusing_nodes
 from trivet_sentinel.machine.sightings import MISSED_FIELD
 from trivet_sentinel.machine.state import (
     Failover,
@@ -53,6 +54,8 @@ def primary_fields(sentinel: Sentinel, group: Group, address: Address) -> Fields
         fields["cluster-enabled"] = 1
     if group.wait is not None:
         fields["waits-for"], fields["wait-reason"], fields["wait-command"] = group.wait
+    if refusing := refusing_nodes(group):
+        fields["votes-refused-by"] = refusing
     return fields
 
 

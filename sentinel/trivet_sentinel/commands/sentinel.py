@@ -11,7 +11,7 @@ from trivet_sentinel.commands.state import NO_SUCH_GROUP, Client, Command, Serve
 from trivet_sentinel.config.options import BadOption, port_number
 from trivet_sentinel.config.state_file import check_host, check_new_name, positive_quorum
 from trivet_sentinel.machine import clusters, election, failover, groups, handover, voters
-from trivet_sentinel.machine.record import active
+from trivet_sentinel.machine.record import active, refusing_nodes
 from trivet_sentinel.machine.selection import select_replica, synchronizes_soon
 from trivet_sentinel.machine.state import Group, Sentinel, Settings
 from trivet_wire import errors
@@ -129,6 +129,8 @@ def _check_quorum(server: Server, client: Client, arguments: list[bytes]) -> Non
     present = active(server.sentinel, group)
     if present is not None and not problem:
         problem = voters.majority_problem(server.sentinel, group, present.voters)
+    if not problem and (refusing := refusing_nodes(group)):
+        problem = f"This Sentinel cannot vote: its auth-user lacks +replconf on {refusing}"
     if problem:
         if unable := [server.sentinel.can_save, *(peer.can_save for peer in group.peers.values())].count(False):
             problem += f". Sentinels that cannot write their files: {unable}"

@@ -19,6 +19,8 @@ from trivet_wire.record import acceptor
 from trivet_wire.record.messages import Record, Report, Vote, encode, parse_request, version_of
 
 _RETRY_MS: Final = 500
+# A report is repeated after this time. Otherwise the loss of the right to send it would show only at the next vote.
+_REPEAT_MS: Final = 5000
 # For how long after a change of the record its primary is asked for its role often.
 _PROMOTION_MS: Final = 5000
 # Within this time after a switch, other sentinels learn it from the record or from the leader.
@@ -41,6 +43,12 @@ def active(sentinel: Sentinel, group: Group) -> Record | None:
     """Return the record that failovers must obey; None if the group replicates asynchronously."""
     record = decided(sentinel, group)
     return record if record is not None and record.members else None
+
+
+def is_cluster_synchronous(sentinel: Sentinel, cluster: str) -> bool:
+    """Return whether a shard of the cluster with this name has members. False for an empty name."""
+    groups_with_votes = (sentinel.groups.get(name) for name in sentinel.votes if cluster)
+    return any(one is not None and one.cluster == cluster and active(sentinel, one) for one in groups_with_votes)
 
 
 def voter(sentinel: Sentinel) -> str:
@@ -139,6 +147,7 @@ def report_if_due(sentinel: Sentinel, group: Group, node: Node) -> None:
         group.settings.down_after_ms,
         group.wanted_voters,
         is_to_primary=node is group.current_primary() and group.failover is None,
+        is_cluster_synchronous=decided(sentinel, group) is None and is_cluster_synchronous(sentinel, group.cluster),
     )
 
     def answered(reply: Reply) -> None:
@@ -150,10 +159,17 @@ def report_if_due(sentinel: Sentinel, group: Group, node: Node) -> None:
             sentinel.log(f"{node.address} refuses REPLCONF, which protects its data. Give auth-user +replconf")
         node.report_refusal = refusal
 
-    if report != node.report and links.send(
+    is_old = active(sentinel, group) is not None and sentinel.now_ms - node.report_sent_ms >= _REPEAT_MS
+    if (report != node.report or is_old) and links.send(
         sentinel, node.link, ("REPLCONF", "RECORD", encode(report)), answered, is_vote=True
     ):
-        node.report = report
+        node.report, node.report_sent_ms = report, sentinel.now_ms
+
+
+def refusing_nodes(group: Group) -> str:
+    """Return the addresses of the synchronous nodes on which this sentinel's user lacks the right to vote."""
+    nodes = [node for node in group.nodes() if node.member.node and node.link.is_open]
+    return " ".join(str(node.address) for node in nodes if node.report_refusal.startswith("NOPERM"))
 
 
 def _is_worth_a_retry(group: Group, node: Node) -> bool:

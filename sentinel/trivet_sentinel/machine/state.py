@@ -232,6 +232,7 @@ class Node(Instance):
     # Our latest report on the connection `report_link_id`. After an error: that error, and the time of the next try.
     report: Report | None = None
     report_link_id: int = 0
+    report_sent_ms: int = 0
     report_refusal: str = ""
     report_due_ms: int = 0
 

@@ -87,6 +87,8 @@ class Report:
     wanted_voters: tuple[str, ...] = ()
     # The sentinel regards the receiver as the group's primary.
     is_to_primary: bool = False
+    # A shard of the group's cluster has members. Sentinels of release 0.10 do not send this field.
+    is_cluster_synchronous: bool = False
 
 
 def version_of(record: Record | None) -> int:
@@ -130,6 +132,7 @@ def parse_report(text: str | bytes) -> Report:
         _field(fields, "down_after_ms", int),
         _names(fields, "wanted_voters"),
         _field(fields, "is_to_primary", bool),
+        fields.get("is_cluster_synchronous") is True,
     )
 
 

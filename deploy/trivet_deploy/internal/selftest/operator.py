@@ -184,6 +184,8 @@ class Operator:
         while groups := [
             name
             for name, vote in other.state.votes.items()
+            # A vote outlasts its group, such as the shard that a new node had before it became a replica.
+            if name in other.state.groups
             if vote.decided and vote.decided.members and former_id in map(sentinel_id, vote.decided.voters)
         ]:
             await self._succeeds(other, "SENTINEL", "VOTERS", groups[0], "REPLACE", former_id, sentinel.state.my_id)

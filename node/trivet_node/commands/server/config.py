@@ -64,6 +64,8 @@ def set_(server: Server, client: Client, arguments: list[bytes]) -> None:
         raise CommandError(to_bytes(_FAILED % (names[attribute], reason)))
     if "notify_keyspace_events" in values:
         shared_events.note_config_set(server, client)
+    if "replication_mode" in values:
+        server.synchronous.is_mode_adopted = False
     _warn_without_effect(server, rows)
     synchronous.advance(server)
     if "requirepass" in values:

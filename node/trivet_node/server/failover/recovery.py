@@ -173,7 +173,7 @@ def keep_only_copy(server: Server) -> None:
 
 def may_keep_torn_point(server: Server) -> bool:
     """Others need the offset of torn data to find the newest. A primary outside a cluster finds those itself."""
-    return (server.role.is_replica or server.cluster is not None) and server.config.replication_mode == "async"
+    return (server.role.is_replica or server.cluster is not None) and server.config.replication_mode != "sync"
 
 
 def resume_point(server: Server) -> tuple[bytes, int]:

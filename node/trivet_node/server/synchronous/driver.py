@@ -16,6 +16,7 @@ from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, CLOSING, IN
 from trivet_node.cluster import slot_ledger, timeline
 from trivet_node.cluster.state import SAVE_DURABLY
 from trivet_node.command import CommandError
+from trivet_node.config.in_sync import sync_conflict
 from trivet_node.replication.primary_link import HANDSHAKE
 from trivet_node.replication.role import Cause
 from trivet_node.server import cluster
@@ -50,6 +51,7 @@ def start(server: Server, files: state_file.LoadedFiles) -> bool:
 def advance(server: Server) -> None:
     """Do all that follows from the present configuration, settings and acknowledgements."""
     machine = server.synchronous
+    _adopt_mode(server)
     may_act = server.checks & (CHECK_LOADING | CHECK_BUSY) == 0 and server.shutdown.state != FINISHED
     if may_act and machine.rests(server.config.replication_mode == "sync"):
         _forget_ledger(server)
@@ -149,6 +151,17 @@ def check_invariants(server: Server) -> None:
         _assert_rules(server)
 
 
+def _adopt_mode(server: Server) -> None:
+    """Give a node that names no mode that of its shard.
+
+    CONFIG REWRITE then stores `sync`. Otherwise a primary that has lost its data files would serve at once, and empty.
+    """
+    config, machine = server.config, server.synchronous
+    if machine.is_mode_adopted or not config.replication_mode:
+        machine.is_mode_adopted = machine.is_shard_synchronous() and not sync_conflict(config)
+        config.replication_mode = "sync" if machine.is_mode_adopted else ""
+
+
 def _assert_rules(server: Server) -> None:
     """Assert that what the node does in each burst agrees with the configuration and the proposal."""
     machine, held, local = server.synchronous, server.held_replies, server.local_member
@@ -228,6 +241,8 @@ def _take_role(server: Server, leads: bool, has_members: bool) -> None:
         has_switched = has_members != view.follows_record
         view.follows_record = has_members
         view.may_renew_claim = leads or not has_members
+        view.is_in_record = server.synchronous.in_sync.is_listed()
+        view.is_record_candidate = server.synchronous.in_sync.state is State.PROMOTING
         if not (leads and claim_shard(view)) and not has_switched:
             return
         view.todo |= SAVE_DURABLY

@@ -1,21 +1,23 @@
 """The fields of INFO replication about the in-sync set. Redis has none of them."""
 
+from trivet_node.config.in_sync import sync_conflict
 from trivet_node.server.replication.divergence import info_text
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import facts
-from trivet_node.server.synchronous.machine.in_sync_set import State
+from trivet_node.server.synchronous.machine.in_sync_set import State, member_name
 from trivet_wire.units import US_PER_MS
 
 
 def in_sync_fields(server: Server) -> list[tuple[str, str]]:
     in_sync = server.synchronous.in_sync
-    fields = [("replication_mode", server.config.replication_mode)]
+    fields = [("replication_mode", server.config.replication_mode or "async")]
     if in_sync.state is State.OFF or server.checks & CHECK_LOADING != 0:
         # Tools give their default only to nodes whose user has named no mode.
         return [*fields, ("replication_mode_named", "1" if server.config.replication_mode else "0")]
     decided = in_sync.configuration
     state, reason = _state_and_reason(server)
     held = server.held_replies
+    slow = [one for one in in_sync.members() if held.acknowledgements.is_slow(member_name(one), held.now_ms)]
     return [
         *fields,
         ("sync_state", state),
@@ -29,6 +31,7 @@ def in_sync_fields(server: Server) -> list[tuple[str, str]]:
         ("sync_is_member", "1" if in_sync.is_member() else "0"),
         ("sync_members", str(len(in_sync.members()))),
         ("sync_member_addresses", " ".join(info_text(one.address) for one in in_sync.members())),
+        ("sync_slow_members", " ".join(info_text(one.address) for one in slow)),
         ("sync_waits", str(held.waits)),
         ("sync_wait_usec", str(held.waited_ms * US_PER_MS)),
         ("sync_oldest_wait_ms", str(held.waiting_ms())),
@@ -56,6 +59,8 @@ def _state_and_reason(server: Server) -> tuple[str, str]:
         return str(state.value), reason
     if reason:
         return "waiting", reason
-    if state is State.LEADS and (server.config.replication_mode == "async" or in_sync.proposes_end()):
+    if state is State.LEADS and (server.config.replication_mode != "sync" or in_sync.proposes_end()):
         return "stopping", "waiting for a majority of the sentinels to end synchronous replication"
-    return "active", ""
+    if server.config.replication_mode == "async" and not in_sync.is_member():
+        return "active", "it has replication-mode async"
+    return "active", sync_conflict(server.config)

@@ -53,6 +53,7 @@ ACTIVE = {"replication_mode": "sync", "sync_state": "active", "sync_is_member": 
 WEST, EAST = {"availability_zone": "west"}, {"availability_zone": "east"}
 WAITS = {"waits_for": "a:0", "wait_reason": "b:3 has an old copy", "wait_command": "CLUSTER FAILOVER FORCE"}
 WAITING_GROUP = {"name": "shard", "quorum": "2", "flags": "master,s_down", "waits-for": "a:0", "wait-reason": "why"}
+REFUSED_GROUP = {"name": "shard", "quorum": "2", "flags": "master", "votes-refused-by": "b:3"}
 EXPIRY, SERIAL = "tls_{}_cert_expires_in_seconds".format, "tls_{}_cert_serial".format
 LOST_VOTER = {"members": "a:0", "missing-voters": "old", "non-voters": "new"}
 LOST_VOTER |= {"name": "shard", "id": "r", "version": "1", "usable-voters": "x y"}
@@ -116,6 +117,8 @@ FAULTS = [
     ("sync-starting", fleet(node(0, info={"sync_state": "starting", "sync_reason": "why"})), "on a:0: why"),
     ("one-copy", fleet(node(0, info=ACTIVE | {"sync_members": "1"})), "only a:0"),
     ("no-member", fleet(node(0, info=ACTIVE)), "b:3 is no member"),
+    ("slow-member", fleet(node(0, info={"sync_slow_members": "b:3"})), "replica b:3 is slow"),
+    ("cannot-vote", fleet(sentinels="abc", groups=[REFUSED_GROUP], without_quorum=["shard"]), "+replconf on b:3"),
     ("lost-voter", fleet(sentinels="abc", records=[LOST_VOTER] * 3), "old is missing, and the sentinel new has"),
     ("open-bus", fleet(node(0, has_open_bus=True)), "bus of a:0"),
     ("no-primary", fleet(dead(1)), "slots 100-199"),

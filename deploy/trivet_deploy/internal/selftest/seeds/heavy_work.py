@@ -6,7 +6,7 @@ from random import Random
 from typing import Final
 
 from trivet_deploy.internal.selftest.load.copies import check_copies
-from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, System
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, HEALED_LIMIT_MS, System
 from trivet_deploy.servers.simulated_host.machine import BrokenRule
 from trivet_deploy.servers.simulated_host.servers import SimulatedNode
 from trivet_node.cluster.nodes import NEVER
@@ -16,6 +16,7 @@ from trivet_wire.slots import key_slot
 _KEY: Final = "{b}heavy"
 _WORK_MS: Final = 5 * DOWN_AFTER_MS // 2
 _WRITES: Final = 50
+_CHANGE_MIN_BYTES: Final = 20
 _WRITE: Final = ("SETRANGE", _KEY, 0, "x")
 _SCRIPT: Final = "for i = 1, ARGV[1] do redis.call('SETRANGE', KEYS[1], 0, 'x') end"
 
@@ -47,10 +48,10 @@ def check_heavy_work(system: System, work: str, random: Random) -> None:
                 raise BrokenRule(f"a busy node is suspected: {other} regards {node} as failing")
         return True
 
-    def run_until(condition: Callable[[], object], what: str) -> None:
+    def run_until(condition: Callable[[], object], what: str, extra_ms: float = 0) -> None:
         if random.random() < 0.5:
             world.after(random.uniform(0, work_ms / 2), lambda: _reset_sentinel_links(system))
-        system.expect(lambda: is_unsuspected() and condition(), what)
+        system.expect(lambda: is_unsuspected() and condition(), what, HEALED_LIMIT_MS + extra_ms)
         for line in world.timeline[first_line:]:
             # The event has the role, the name and the address of its instance.
             if line.text.startswith("+sdown") and any(node.address == line.text.split()[3] for node in shard):
@@ -73,9 +74,12 @@ def check_heavy_work(system: System, work: str, random: Random) -> None:
         world.note("restarts, and loads slowly", replica.name, "fault")
         replica.kill()
         # Its file also has all earlier writes, many of which are quick in reality.
-        replica.slow_down(min(work_ms / _WRITES, DOWN_AFTER_MS / 128))
+        change_ms = min(work_ms / _WRITES, DOWN_AFTER_MS / 128)
+        replica.slow_down(change_ms)
+        file_bytes = sum(len(data) for path, data in replica.storage.files().items() if path.endswith(".aof"))
         replica.start()
-        run_until(is_copied, f"{replica.name} to load its data")
+        # The time that this check imposes on a long file does not count against the node.
+        run_until(is_copied, f"{replica.name} to load its data", change_ms * file_bytes / _CHANGE_MIN_BYTES)
     for node in shard:
         node.slow_down(0)
     system.wait_until_whole()

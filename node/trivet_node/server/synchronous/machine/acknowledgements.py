@@ -14,6 +14,9 @@ _LEASE_USED_PERCENT: Final = 90
 # Requests within one millisecond need different times. The unused part of a lease covers that.
 _AHEAD_MAX_MS: Final = 3
 _NO_END_MS: Final = 2**61
+# A member is slow if replies wait for it during half of such a period. One stall counts for at most a second.
+_PERIOD_MS: Final = 5000
+_DELAY_MAX_MS: Final = 1000
 
 
 @final
@@ -58,6 +61,20 @@ class Progress:
         self.lease_end_ms: int = -1
         # When the primary sent the last lease request that the replica has answered.
         self.answered_ms: int = now_ms
+        self.slow_until_ms: int = -1
+        self._period_end_ms: int = -1
+        self._delay_ms: int = 0
+        self._counted_until_ms: int = -1
+
+    def count_delay(self, delay_ms: int, now_ms: int) -> None:
+        """Record that output has waited long for this member, until now. Waits that overlap count once."""
+        if now_ms >= self._period_end_ms:
+            self._period_end_ms = now_ms + _PERIOD_MS
+            self._delay_ms = 0
+        self._delay_ms += min(delay_ms, now_ms - self._counted_until_ms, _DELAY_MAX_MS)
+        self._counted_until_ms = now_ms
+        if 2 * self._delay_ms >= _PERIOD_MS:
+            self.slow_until_ms = now_ms + _PERIOD_MS
 
 
 @final
@@ -67,6 +84,8 @@ class Acknowledgements:
     def __init__(self) -> None:
         self.awaited: list[str] = []
         self.progress: dict[str, Progress] = {}
+        # The member whose offset has grown last. Output that leaves now has waited for it.
+        self.latest: Progress | None = None
         self._asked_ms: int = 0
         # Leases count only if their request has at least this time.
         self._leases_from_ms: int = 0
@@ -88,6 +107,8 @@ class Acknowledgements:
         if progress is None:
             progress = Progress(now_ms)
             self.progress[replica.member] = progress
+        if offset > progress.offset:
+            self.latest = progress
         progress.replica = replica
         progress.offset = offset
         if 0 <= asked_ms <= self._asked_ms:
@@ -135,6 +156,10 @@ class Acknowledgements:
         for name in self.awaited:
             end_ms = min(end_ms, self.progress[name].lease_end_ms)
         return end_ms
+
+    def is_slow(self, name: str, now_ms: int) -> bool:
+        """Return whether an awaited member has delayed output for most of the last seconds."""
+        return name in self.awaited and now_ms < self.progress[name].slow_until_ms
 
     def _forget_strangers(self) -> None:
         for name, progress in list(self.progress.items()):

@@ -28,6 +28,8 @@ _REPLY_OVERHEAD_BYTES: Final = 128
 # advance() is called more often than this, unless the process is stopped or runs a long command.
 _ABSENCE_MS: Final = 150
 _TIMEOUT_MS: Final = 10_000
+# More than a round trip within a region, and an fsync of a spinning disk.
+_LONG_WAIT_MS: Final = 30
 
 
 @final
@@ -159,6 +161,8 @@ class HeldReplies:
             batch = self._batches[0]
             if batch.offset > stored or batch.made_ms >= lease_end_ms or not (self.is_serving or batch.was_serving):
                 break
+            if now_ms - batch.made_ms >= _LONG_WAIT_MS:
+                self._blame_latest_member()
             self._release_oldest(clients)
         self.must_hold = not self.is_serving or self._offset > stored or now_ms >= lease_end_ms
         return clients
@@ -255,6 +259,11 @@ class HeldReplies:
         if absent_ms > 0:
             self._absent_ms += absent_ms
             self.acknowledgements.excuse(absent_ms, now_ms)
+
+    def _blame_latest_member(self) -> None:
+        member = self.acknowledgements.latest
+        if member is not None:
+            member.count_delay(self.waiting_ms(), self.now_ms)
 
     def _release_oldest(self, clients: list[Client]) -> None:
         batch = self._batches.popleft()

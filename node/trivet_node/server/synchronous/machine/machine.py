@@ -92,6 +92,8 @@ class SyncMachine:
         self._down_after_ms = 30_000
         # Whether the node has started without data files, as on a new host.
         self.is_first_start = False
+        # The user has named no `replication-mode`, and the node has taken `sync` from its shard.
+        self.is_mode_adopted = False
 
     def restore(self, saved: SavedState, myself: Member, loaded_offset: int) -> None:
         """Go on from the state file."""
@@ -114,6 +116,15 @@ class SyncMachine:
         is_off = self.in_sync.state is State.OFF and not is_mode_on and self.voting.decided() is None
         self._was_serving = self._was_serving or is_off
         return is_off
+
+    def is_shard_synchronous(self) -> bool:
+        """Return the mode for a node that names none. A shard that never had a configuration follows its cluster."""
+        decided = self.voting.decided()
+        if decided is not None:
+            return bool(decided.members)
+        # A proposal cannot be withdrawn, so the loss of the sentinels must not end the wait for it.
+        is_asked = any(one.is_cluster_synchronous and one.is_to_primary for one in self.voting.reports())
+        return is_asked or self.in_sync.proposal is not None
 
     def observe(self, node: NodeFacts) -> None:
         self._node = node
