@@ -1,7 +1,6 @@
 """On macOS, only F_FULLFSYNC makes a write survive a power failure. These tests imitate that call."""
 
 import errno
-import sys
 import types
 
 import pytest
@@ -21,7 +20,7 @@ def imitate_macos(monkeypatch, error=0):
         if error:
             raise OSError(error, "refused")
 
-    monkeypatch.setitem(sys.modules, "fcntl", types.SimpleNamespace(fcntl=fcntl, F_FULLFSYNC=F_FULLFSYNC))
+    monkeypatch.setattr(linux, "fcntl", types.SimpleNamespace(fcntl=fcntl, F_FULLFSYNC=F_FULLFSYNC))
     monkeypatch.setattr(linux, "sys", types.SimpleNamespace(platform="darwin"))
     monkeypatch.setattr(linux, "IS_PORTABLE", True)
     return calls

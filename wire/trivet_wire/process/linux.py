@@ -136,8 +136,6 @@ def sync_file(fd: int, *, only_data: bool = False) -> None:
         return
     os.fsync(fd)
     if sys.platform == "darwin":
-        import fcntl  # noqa: PLC0415 (Windows lacks it)
-
         # There, fsync leaves the data in the drive's cache.
         try:
             fcntl.fcntl(fd, fcntl.F_FULLFSYNC)
