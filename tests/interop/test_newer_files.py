@@ -82,9 +82,8 @@ def test_payloads_are_restored(newer, tmp_path):
         assert node.call("FUNCTION", "RESTORE", newer.call("FUNCTION", "DUMP")) == b"OK"
 
 
-@pytest.mark.parametrize("options", [[], ["--consistent"]])
-def test_a_backup_is_restored(newer, tmp_path, options):
-    trivet("backup", f"{HOST}:{newer.port}", tmp_path / "backup", *options)
+def test_a_backup_is_restored(newer, tmp_path):
+    trivet("backup", f"{HOST}:{newer.port}", tmp_path / "backup")
     with start_trivet_node(tmp_path) as node:
         trivet("restore", tmp_path / "backup", f"{HOST}:{node.port}")
         assert data_of(node) == data_of(newer)

@@ -240,9 +240,7 @@ def test_a_half_moved_slot_fails_the_backup(cluster: LocalCluster, tmp_path: Pat
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_consistent_backup_has_one_moment(
-    cluster: LocalCluster, node: ServerProcess, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_backup_has_one_moment(cluster: LocalCluster, node: ServerProcess, monkeypatch: pytest.MonkeyPatch) -> None:
     run = Download.run
     delays_s = itertools.cycle([0, 0.1, 0.2])
 
@@ -260,13 +258,26 @@ def test_a_consistent_backup_has_one_moment(
         client.mset_nonatomic(dict.fromkeys("abc", 0))
         writer = pool.submit(count_on_each_shard)
         try:
-            trivet("backup", at(cluster), node.directory / "backup", "--consistent")
+            trivet("backup", at(cluster), node.directory / "backup")
         finally:
             ends.set()
         writer.result()
     trivet("restore", node.directory / "backup", at(node))
     first, second, third = map(int, node.call("MGET", *"abc"))
     assert first >= second >= third >= first - 1
+
+
+def test_a_user_who_may_not_pause_learns_the_remedy(cluster: LocalCluster, tmp_path: Path) -> None:
+    for port in ports(cluster):
+        call(port, "ACL", "SETUSER", "saver", "on", ">word", "+@all", "-client|pause")
+    command = ["backup", at(cluster), tmp_path, "--user", "saver", "--password", "word"]
+    try:
+        assert "--no-consistent needs no pause" in trivet(*command, status=1)
+        trivet(*command, "--no-consistent")
+    finally:
+        for port in ports(cluster):
+            call(port, "ACL", "DELUSER", "saver")
+    assert not json.loads((tmp_path / "manifest.json").read_text())["consistent"]
 
 
 @pytest.mark.release
@@ -286,7 +297,7 @@ def test_redis_as_source_and_target(cluster: LocalCluster, saved: Saved, tmp_pat
         trivet("restore", single.directory / "dump.rdb", address)
         assert "needs database 5" in trivet("restore", saved[0], address, "--flush", status=1)
         assert dataset(shards.primary_ports()) == expected
-        for name, *options in (["plain"], ["paused", "--consistent"]):
+        for name, *options in (["plain", "--no-consistent"], ["paused"]):
             trivet("backup", address, tmp_path / name, *options)
             trivet("restore", tmp_path / name, at(cluster), "--flush")
             assert dataset(ports(cluster)) == expected

@@ -6,7 +6,7 @@
 4. Receive the rest of the snapshots. Slots may move from now on.
 5. Verify the files, and write the manifest.
 
-A consistent backup pauses the writes of all primaries during steps 2 and 3.
+So that all files show one moment, the writes of all primaries pause during steps 2 and 3. One shard needs no pause.
 """
 
 import contextlib
@@ -34,10 +34,12 @@ _PARTIAL_FILES: Final = "shard-*.partial"
 # The servers end the pause by themselves after this time, also if this process is killed.
 _PAUSE_MAX_S: Final = 5
 _PAUSES_MAX: Final = 3
+_WITHOUT_PAUSE: Final = "--no-consistent needs no pause, but saves each shard at another moment."
+_DELAY: Final = b"repl-diskless-sync-delay"
 
 
 async def back_up(
-    servers: Servers, directory: Path, reporter: Reporter, *, consistent: bool = False, timeout_s: float = 60.0
+    servers: Servers, directory: Path, reporter: Reporter, *, consistent: bool = True, timeout_s: float = 60.0
 ) -> list[Contents]:
     """Write a backup into a new or empty directory. Raises BackupError and OSError."""
     with _claimed(directory):
@@ -50,7 +52,7 @@ async def back_up(
                     f"{contents.path} also has {contents.foreign_keys:,} keys of slots that its node does not own. "
                     "Clients do not see them, and a restore of the backup leaves them out."
                 )
-        write_manifest(directory, shards, copier.taken_at, consistent)
+        write_manifest(directory, shards, copier.taken_at, consistent or len(shards) == 1)
     return shards
 
 
@@ -97,20 +99,34 @@ class _Copier:
             if node.slots and not node.key_counts() and (problem := sync_problem(node.info)):
                 raise TemporaryError(f"{node.address} is empty, and has not joined its shard yet ({problem})")
         self._reporter.begin("Copying", None)
-        pause = self._writes_paused(layout) if self._consistent else contextlib.nullcontext(layout)
+        pauses = self._consistent and sum(bool(primary.slots) for primary in layout) > 1
+        pause = self._writes_paused(layout) if pauses else contextlib.nullcontext(layout)
         with unwrap_group(BackupError, OSError):
             async with trio.open_nursery() as nursery, pause as present:
                 owners = [primary for primary in present if primary.slots]
                 paths = {self._directory / f"shard-{number}.partial": each for number, each in enumerate(owners, 1)}
                 downloads = [Download(primary, path, self._reporter) for path, primary in paths.items()]
-                for download in downloads:
-                    # Redis delays a diskless snapshot by repl-diskless-sync-delay, which is too long for a pause.
-                    nursery.start_soon(partial(download.run, self._servers.options, diskless=not self._consistent))
+                for download, primary in zip(downloads, owners, strict=True):
+                    diskless = not pauses or await self._streams_at_once(primary)
+                    nursery.start_soon(partial(download.run, self._servers.options, diskless=diskless))
                 for download in downloads:
                     await download.taken.wait()
                 self.taken_at = datetime.now(UTC)
                 await self._servers.confirm(layout)
         return [(path, primary.slots) for path, primary in paths.items()]
+
+    async def _streams_at_once(self, primary: Primary) -> bool:
+        """Redis by default delays a diskless snapshot for five seconds, which is too long for a pause."""
+        [reply] = await self._servers.call_all(primary.address, [("CONFIG", "GET", _DELAY)])
+        return reply == [_DELAY, b"0"]
+
+    async def _pause(self, primary: Primary) -> None:
+        try:
+            await self._servers.call(primary.address, "CLIENT", "PAUSE", _PAUSE_MAX_S * MS_PER_S, "WRITE")
+        except TemporaryError:
+            raise
+        except BackupError as error:
+            raise BackupError(f"a backup of one moment needs CLIENT PAUSE, but {error}. {_WITHOUT_PAUSE}") from error
 
     @contextlib.asynccontextmanager
     async def _writes_paused(self, layout: list[Primary]) -> AsyncIterator[list[Primary]]:
@@ -119,13 +135,13 @@ class _Copier:
             if "1" in (primary.info.get("rdb_bgsave_in_progress"), primary.info.get("aof_rewrite_in_progress")):
                 raise TemporaryError(f"{primary.address} is writing another snapshot")
         if self._pauses == _PAUSES_MAX:
-            raise BackupError(f"gave up after {_PAUSES_MAX} pauses of writes; try later, or without --consistent")
+            raise BackupError(f"gave up after {_PAUSES_MAX} pauses of writes; try later. {_WITHOUT_PAUSE}")
         self._pauses += 1
         deadline_s = trio.current_time() + _PAUSE_MAX_S
         try:
             with trio.move_on_at(deadline_s):
                 for primary in layout:
-                    await self._servers.call(primary.address, "CLIENT", "PAUSE", _PAUSE_MAX_S * MS_PER_S, "WRITE")
+                    await self._pause(primary)
                 yield await self._servers.confirm(layout)
             if trio.current_time() >= deadline_s:
                 raise TemporaryError(f"the snapshots did not start within the pause of {_PAUSE_MAX_S} s")
