@@ -71,6 +71,39 @@ def test_a_burst_is_undone_with_the_writes_during_it_and_without_other_databases
         assert "Restored 1 keys" in undo(node, entry, "--db", 0)
 
 
+@pytest.mark.parametrize("script", [None, "redis.call('DEL', unpack(KEYS))"])
+def test_a_session_that_another_client_has_ended_stays_ended(node, script):
+    keys = [f"session:{number}" for number in range(200)]
+    with redis.Redis(HOST, node.port) as cleaner, redis.Redis(HOST, node.port) as shop:
+        shop.mset(dict.fromkeys([*keys, "session:ada"], 1))
+        for batch, logout in ((keys[:100], "session:ada"), (keys[100:150], "session:160"), (keys[150:], "none")):
+            cleaner.eval(script, len(batch), *batch) if script else cleaner.delete(*batch)
+            shop.delete(logout)
+        entry = last_entry(node)
+        shop.pipeline().set("session:7", 2).unlink("session:7").execute()
+        assert "3 keys do not come back" in undo(node, entry)
+        assert (shop.dbsize(), shop.exists("session:ada", "session:160", "session:7")) == (198, 0)
+        assert "Restored 1 keys" in undo(node, entry, "--all-deletes", "--match", "session:ada")
+
+
+def test_a_session_that_was_ended_after_a_flush_stays_ended(node):
+    with redis.Redis(HOST, node.port) as shop, shop.pipeline(transaction=False) as steps:
+        steps.set("kept", 0).delete("kept").mset({"kept": 1, "session": 1}).flushall()
+        steps.set("session", 2).delete("session").execute()
+        assert "1 keys do not come back" in undo(node, last_entry(node))
+        assert shop.keys() == [b"kept"]
+
+
+def test_a_burst_of_many_connections_is_undone_only_on_request(node):
+    node.call("MSET", *(word for key in range(100) for word in (key, 1)))
+    for key in range(100):
+        call(node.port, "DEL", key)
+    entry = last_entry(node)
+    done = run_trivet("restore", "--until", entry, "--missing", node.directory, f"{HOST}:{node.port}")
+    assert (done.returncode, node.call("DBSIZE")) == (1, 0) and "Add --all-deletes" in done.stderr
+    assert "Restored 100 keys" in undo(node, entry, "--all-deletes")
+
+
 def test_the_printed_command_restores_the_old_values_of_kept_keys(node, tmp_path):
     odd = [b"", b"-'$(false) [a]*\\", b"\xff\0\n\x1b", "größe".encode(), b"long" * 100]
     with redis.Redis(HOST, node.port, 2) as client:

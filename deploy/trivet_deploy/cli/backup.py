@@ -49,7 +49,12 @@ _timeout_option: Final = click.option(
 @click.command()
 @click.argument("address")
 @click.argument("folder", type=click.Path(path_type=Path, file_okay=False))
-@click.option("--consistent", is_flag=True, help="Save all shards at one moment. This pauses writes briefly.")
+@click.option(
+    "--consistent/--no-consistent",
+    default=True,
+    show_default=True,
+    help="Save all shards at one moment, for which their writes pause briefly.",
+)
 @_timeout_option
 @connection_options
 def backup(*, address: str, folder: Path, consistent: bool, timeout: float, **connection: Any) -> None:
@@ -79,6 +84,11 @@ def backup(*, address: str, folder: Path, consistent: bool, timeout: float, **co
 )
 @click.option("--prefix", default="", metavar="TEXT", help="Put this text before the name of each restored key.")
 @click.option("--missing", is_flag=True, help="Add only what the target lacks. Applications may write meanwhile.")
+@click.option(
+    "--all-deletes",
+    is_flag=True,
+    help="With an entry and --missing, also undo what other clients have deleted during it, or again after it.",
+)
 @click.option("--flush", is_flag=True, help="Delete all keys and functions of the target first.")
 @click.option("--replace", is_flag=True, help="Overwrite the keys and functions that the backup has. Keep the others.")
 @click.option("--ignore-limits", is_flag=True, help="Begin even if the data may be too large for the target.")
@@ -94,6 +104,7 @@ def restore(
     db: tuple[int, ...],
     prefix: str,
     missing: bool,
+    all_deletes: bool,
     flush: bool,
     replace: bool,
     ignore_limits: bool,
@@ -114,6 +125,8 @@ def restore(
         raise click.UsageError("give SOURCE and ADDRESS")
     if flush + replace + missing > 1:
         raise click.UsageError("give only one of --flush, --replace and --missing")
+    if all_deletes and not (missing and until):
+        raise click.UsageError("--all-deletes needs --until and --missing")
     if flush and (match or db or prefix):
         option = "--match" if match else "--db" if db else "--prefix"
         raise click.UsageError(f"--flush would also delete what {option} leaves out; use --replace or --missing")
@@ -130,7 +143,8 @@ def restore(
         from trivet_deploy.admin.undo.files import HistoryError  # noqa: PLC0415
         from trivet_deploy.cli.history import Until, local_directory  # noqa: PLC0415
 
-        moment = Until(until, only_adds=missing, databases=db)
+        # A copy under another name undoes no delete.
+        moment = Until(until, only_adds=missing, databases=db, all_deletes=all_deletes or bool(prefix))
         echo(moment.reading())
         _run(partial(command.from_history, sources or (local_directory(target),), moment), servers, HistoryError)
 

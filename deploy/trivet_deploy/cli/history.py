@@ -11,7 +11,15 @@ from typing import Any, Final
 import click
 
 from trivet_deploy.admin.backup.reporting import Reporter, Tally
-from trivet_deploy.admin.files.entries import Entry, Kind, changes_of_key, find_entry, flushes_and_bursts, time_in_name
+from trivet_deploy.admin.files.entries import (
+    Entry,
+    Kind,
+    changes_of_key,
+    find_entry,
+    flushes_and_bursts,
+    senders_of_burst,
+    time_in_name,
+)
 from trivet_deploy.admin.files.times import describe_time, parse_time
 from trivet_deploy.admin.undo.files import HistoryError, format_time
 from trivet_deploy.admin.undo.history import History, Moment, open_history
@@ -49,7 +57,8 @@ def local_directory(target: Address | None = None) -> Path:
 class Until:
     """The TIME of a restore. `exact_text` means the same moment at any later time. Raises BadParameter."""
 
-    def __init__(self, text: str, *, only_adds: bool, databases: Sequence[int] = ()) -> None:
+    def __init__(self, text: str, *, only_adds: bool, databases: Sequence[int] = (), all_deletes: bool = False) -> None:
+        self._all_deletes = all_deletes
         self._databases = databases
         self._only_adds = only_adds
         self._text = text
@@ -82,12 +91,42 @@ class Until:
                 f"Warning: {newer.count:,} keys are left out, because they were both created and deleted during the "
                 f"burst{newer.examples()}. To undo the delete of one, find it with `trivet aof --history --key`."
             )
+        if only and only.left_out:
+            ended = Tally.of(only.left_out)
+            reporter.notify(
+                f"{ended.count:,} keys do not come back, because another connection has deleted them, or they were "
+                f"deleted again later{ended.examples()}. To get some back, add --all-deletes and --match."
+            )
         return files
 
     def _loss(self, entry: Entry, history: History, reporter: Reporter) -> Loss:
+        is_burst = entry.kind is Kind.DELETES
+        loss = self._burst(entry, history, reporter) if is_burst else loss_by(entry.firsts.values())
+        if self._all_deletes or entry.kind is Kind.CHANGE:
+            return loss
+        senders = senders_of_burst(entry, history.changes(reporter, Wanted())) if is_burst else set()
+        if is_burst and not senders:
+            raise HistoryError(
+                "many connections have deleted a few keys each, so the history does not tell the mistake from other "
+                "deletes. Add --all-deletes, and choose the keys with --match. Nothing was changed."
+            )
+        if any(client == 0 for _, client in senders):
+            reporter.notify(
+                "Warning: the files name no client for deletes of this burst, as for evictions, or in the files of a "
+                "replica or an earlier release. All such deletes are undone."
+            )
+        # The shards on which the entry has begun. In one millisecond, a delete can come before or after a flush.
+        begun: set[str] = set()
+        for change in history.changes(reporter, Wanted()):
+            if (first := entry.firsts.get(change.shard)) and change.position == first.position:
+                begun.add(change.shard)
+            is_own = (change.shard, change.sender) in senders and change.at_ms <= entry.last_ms
+            if change.is_delete and (change.shard in begun or change.at_ms > entry.last_ms) and not is_own:
+                loss.ended.update((change.database, key) for key in change.deleted_keys())
+        return loss
+
+    def _burst(self, entry: Entry, history: History, reporter: Reporter) -> Loss:
         """A burst is read again, because the keys of all bursts of a history might not fit into the memory."""
-        if entry.kind is not Kind.DELETES:
-            return loss_by(entry.firsts.values())
         keys: set[tuple[int, bytes]] = set()
         nearby: dict[tuple[int, bytes], int] = {}
         changes = history.changes(reporter, Wanted())

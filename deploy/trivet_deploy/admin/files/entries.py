@@ -11,9 +11,10 @@ first command on each shard.
 import re
 import statistics
 import zlib
-from collections import deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Iterable, Iterator
 from enum import StrEnum
+from itertools import takewhile
 from typing import Final
 
 import attrs
@@ -34,6 +35,8 @@ _BURST_FACTOR: Final = 5
 # A second with at most this many deletes begins no burst. Otherwise a stray DEL would move the entry back by seconds,
 # and a restore would lack the keys that were written in between.
 _STRAY_KEYS_MAX: Final = 4
+# A connection has a part in a burst only with this many deletes.
+_SENDER_KEYS_MIN: Final = 10
 _WINDOW_S: Final = 5
 _USUAL_S: Final = 60
 _SHOWN_WORDS: Final = 8
@@ -45,6 +48,9 @@ class Kind(StrEnum):
     DELETES = "deletes"
     CHANGE = "change"
 
+
+# A shard, and the ID of a client there.
+Sender = tuple[str, int]
 
 _NAME: Final = re.compile(rf"({'|'.join(Kind)})-([0-9]{{1,13}})-[0-9a-f]{{6}}")
 
@@ -164,6 +170,28 @@ def changes_of_key(changes: Iterable[Change], key: bytes) -> Iterator[Entry]:
             yield _single(change)
 
 
+def senders_of_burst(burst: Entry, changes: Iterable[Change]) -> set[Sender]:
+    """Return the connections that have made a burst. The set is empty if those that stand out explain less than half.
+
+    Other clients go on deleting meanwhile. A logout now and then is too little to stand out, and a busy worker has
+    deleted just as much before.
+    """
+    first_s = burst.first.at_ms // MS_PER_S
+    before: defaultdict[Sender, Counter[int]] = defaultdict(Counter)
+    during: defaultdict[Sender, Counter[int]] = defaultdict(Counter)
+    for change in takewhile(lambda each: each.at_ms <= burst.last_ms, changes):
+        if change.is_delete and (second := change.at_ms // MS_PER_S) >= first_s - _USUAL_S:
+            counts = during if change.at_ms >= burst.first.at_ms else before
+            counts[change.shard, change.sender][second] += len(change.deleted_keys())
+    senders = set()
+    for sender, by_second in during.items():
+        usual_per_s = statistics.median(before[sender][first_s - age] for age in range(1, _USUAL_S + 1))
+        active_s = max(by_second) - min(by_second) + 1
+        if by_second.total() >= max(_SENDER_KEYS_MIN, active_s * max(1, _BURST_FACTOR * usual_per_s)):
+            senders.add(sender)
+    return senders if 2 * sum(during[each].total() for each in senders) >= burst.deleted else set()
+
+
 class _Bursts:
     """Finds bursts of deletes, second by second.
 
@@ -181,12 +209,7 @@ class _Bursts:
         self._was_unusual = False
 
     def add(self, change: Change) -> None:
-        keys = change.arguments[1:]
-        if change.shard:
-            # A node also deletes the keys that have moved to another shard.
-            own_slots = change.state.slots & ~change.state.migrating
-            keys = [key for key in keys if own_slots >> int(key_slot(key)) & 1]
-        if keys:
+        if keys := change.deleted_keys():
             if change.at_ms // MS_PER_S != _second_of(self._current):
                 self.end_second()
             self._current.add(change, len(keys))

@@ -28,7 +28,9 @@ from trivet_node.persistence import aof_marks
 from trivet_node.persistence.aof_marks import MARK_PREFIXES, Begin, End, Flush, Gap, MarkDecoder, NodeState, Time
 from trivet_node.persistence.aof_reader import CHECKSUM_MARK
 from trivet_node.persistence.aux_fields import annotated_point, is_history_annotation, is_offset_annotation
+from trivet_node.values.strings import parse_integer
 from trivet_wire.requests import ANY_BULK_LEN, ProtocolError, RequestParser
+from trivet_wire.slots import key_slot
 
 FOREVER_MS: Final = 2**62
 CLOCK_ERROR_MS: Final = aof_marks.CLOCK_ERROR_MS
@@ -67,6 +69,8 @@ class Change(NamedTuple):
     state: NodeState
     # Whether it is a DEL that only makes room for a sorted set, such as the result of GEOSEARCHSTORE.
     is_replacing: bool = False
+    # The ID of the client that has sent a DEL or UNLINK. 0 for an expiry, an eviction, or files that do not tell.
+    sender: int = 0
 
     @property
     def shard(self) -> str:
@@ -77,6 +81,13 @@ class Change(NamedTuple):
     def is_delete(self) -> bool:
         """Whether the command deletes the keys that are its arguments. Such commands make up a burst."""
         return self.arguments[0].upper() in (b"DEL", b"UNLINK") and not self.is_replacing
+
+    def deleted_keys(self) -> list[bytes]:
+        """Return the keys of a delete, without those that a node deletes because they have moved to another shard."""
+        if not self.shard:
+            return self.arguments[1:]
+        own_slots = self.state.slots & ~self.state.migrating
+        return [key for key in self.arguments[1:] if own_slots >> int(key_slot(key)) & 1]
 
     def keys(self) -> list[bytes]:
         """Return the keys that the command writes."""
@@ -194,6 +205,7 @@ class Span:
         marks = MarkDecoder()
         flushes: list[Flush] = []
         transaction: int | None = None
+        sender = 0
         originals = aof_marks.decode_aliases(self.state.aliases)
         for begin, end, words in self._wanted_requests(first, progress, wanted):
             name = words[0].lower()
@@ -206,17 +218,21 @@ class Span:
                     flushes.append(mark)
                 if (at_ms := max(at_ms, marks.last_ms)) > until_ms:
                     return
+            elif name.startswith(aof_marks.DELETE_MARK):
+                sender = parse_integer(name.removeprefix(aof_marks.DELETE_MARK)) or 0
             elif name == b"select":
                 database = int(words[1])
             elif name in (b"multi", b"exec"):
-                transaction = begin if name == b"multi" else None
+                transaction, sender = (begin, sender) if name == b"multi" else (None, 0)
             elif name not in _NO_CHANGES and not name.startswith(b"#"):
                 flush = _take_flush(flushes, words) if flushes else None
                 if at_ms >= from_ms:
                     position = Position(self.file.path, begin if transaction is None else transaction)
                     may_replace = transaction is not None and name == b"del" and len(words) == 2
                     is_replacing = may_replace and self._has_zadd_at(end, words[1])
-                    yield Change(at_ms, database, words, position, flush, self.state, is_replacing)
+                    yield Change(at_ms, database, words, position, flush, self.state, is_replacing, sender)
+                if transaction is None:
+                    sender = 0
 
     def _has_zadd_at(self, offset: int, key: bytes) -> bool:
         """This looks into the file, because a listing skips such commands."""

@@ -57,6 +57,9 @@ class Loss:
     # For a burst of deletes: its end. rebuild() adds the keys that it leaves out because they were created meanwhile.
     until_ms: int | None = None
     newer_keys: set[_Key] = attrs.Factory(set)
+    # The keys that were deleted apart from these commands, too. rebuild() adds those that it leaves out to `left_out`.
+    ended: set[_Key] = attrs.Factory(set)
+    left_out: set[_Key] = attrs.Factory(set)
 
 
 def loss_by(changes: Iterable[Change]) -> Loss:
@@ -214,6 +217,9 @@ def _keep_lost(server: Server, loss: Loss) -> None:
                 database.delete_even_expired(key)
         elif database.index not in loss.databases:
             flush_database(database)
+        for key in [key for key, _ in database.table.items() if (database.index, key) in loss.ended]:
+            database.delete_even_expired(key)
+            loss.left_out.add((database.index, key))
     if not loss.has_indexes:
         server.search.catalog.replace([])
 

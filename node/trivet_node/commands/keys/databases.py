@@ -6,7 +6,7 @@ from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.command import FAST, LOADING, READONLY, STALE, WRITE, Command, CommandError
 from trivet_node.commands.arguments import option, parse_database, require_several_databases, small_integer
 from trivet_node.keyspace.databases import flush_all, flush_database, swap_databases
-from trivet_node.persistence.aof_marks import Flush, encode_flush
+from trivet_node.persistence.aof_marks import DELETE_MARK, Flush, encode_flush
 from trivet_node.server.persistence import snapshots
 from trivet_node.server.scripting.running import gateway_of
 from trivet_node.server.search import sharing as search
@@ -55,9 +55,20 @@ def flushall(server: Server, client: Client, arguments: list[bytes]) -> None:
     client.reply.ok()
 
 
+def report_delete(server: Server, client: Client) -> None:
+    """Name the sender in the history, so that the undo of a mass delete can leave the deletes of others alone."""
+    sender = _script_caller(server) or client
+    if sender.id != 0 and sender.flags & PRIMARY == 0:
+        server.aof.append(DELETE_MARK + b"%d\r\n" % int(sender.id))
+
+
+def _script_caller(server: Server) -> Client | None:
+    return gateway_of(server).caller if server.scripts.is_running() else None
+
+
 def report_flush(server: Server, client: Client, command: str, deleted: int, unit: str = "keys") -> None:
     """Name the sender of a flush in the log, and in the history of the append-only file."""
-    script_caller = gateway_of(server).caller if server.scripts.is_running() else None
+    script_caller = _script_caller(server)
     sender = client if script_caller is None else script_caller
     if sender.id == 0:
         # The node replays a file, or the writes of a slot migration.

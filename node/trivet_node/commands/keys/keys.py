@@ -5,6 +5,7 @@ from typing import Final, final
 from trivet_node.clients.client import Client
 from trivet_node.command import DENYOOM, FAST, READONLY, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import option, parse_database, require_several_databases, small_integer
+from trivet_node.commands.keys.databases import report_delete
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.connections.notifications import GENERIC, notify
 from trivet_node.server.state import Server
@@ -25,6 +26,8 @@ def delete(server: Server, client: Client, arguments: list[bytes]) -> None:
             notify(server, GENERIC, b"del", key, database)
             count += 1
         PROGRESS.step()
+    if count != 0 and server.aof.is_timed:
+        report_delete(server, client)
     client.reply.integer(count)
 
 
