@@ -216,8 +216,8 @@ def test_tool():
     with pytest.raises(FileNotFoundError):
         subprocess.run([r"C:\\No Programs\\other.exe", "-p", "{store.port}"])
 """
-    output = PytestProject(tmp_path).run(tests, f"--trivet-at=localhost:{store.port}")
-    assert "3 passed" in output and "another server may listen" in output, output
+    output = PytestProject(tmp_path).run(tests, f"--trivet-at=localhost:{store.port}", "--trivet-allow-taken")
+    assert "3 passed" in output, output
     assert call(store.port, "GET", "escaped") is None
 
 

@@ -53,6 +53,8 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     )
     group.addoption("--trivet-at", action="append", metavar="ADDRESS", help=text)
     parser.addini("trivet_at", text, type="args")
+    text = "accept another server at an address of --trivet-at. Clients that cannot be redirected then reach that one"
+    group.addoption("--trivet-allow-taken", action="store_true", help=text)
     text = "list what a cluster would refuse at the addresses of --trivet-at, and fail if there is something"
     group.addoption("--trivet-lint", action="store_true", help=text)
     text = "accept these findings of --trivet-lint, as `trivet lint --ignore` does. It can be repeated"
@@ -144,15 +146,6 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_report_header(config: pytest.Config) -> list[str]:
     fixed = _servers(config).fixed
     return [] if fixed is None else fixed.describe()
-
-
-@pytest.hookimpl(hookwrapper=True)
-def pytest_sessionstart(session: pytest.Session) -> Iterator[None]:
-    """Warn below the header, because `-q` and `--no-header` would hide a line of the header itself."""
-    yield
-    fixed, terminal = _servers(session.config).fixed, session.config.pluginmanager.get_plugin("terminalreporter")
-    if fixed and terminal and (warning := fixed.warning()):
-        terminal.write_line(warning, yellow=True)
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:

@@ -1,7 +1,8 @@
 """The fixed addresses of `--trivet-at`, and to which servers they lead.
 
 The redirection lasts from before the first conftest.py until the process ends. A program that cannot be redirected
-works only if an embedded server really listens at the address, which needs a free port and no pytest-xdist.
+works only if an embedded server really listens at the address, which needs a free port and no pytest-xdist. If
+another server listens there, such a program would reach that one, so a taken address is refused.
 
 Simulated servers are new for each test, so connections do not carry over, and neither subprocesses nor valkey-glide
 reach them. A seed does not get the cached scripts of earlier tests, because its replay would lack them. If the servers
@@ -12,6 +13,7 @@ from __future__ import annotations
 
 import _socket
 import contextlib
+import socket
 from collections import Counter
 from collections.abc import Sequence
 
@@ -23,7 +25,7 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.network import can_listen
 from trivet_deploy.pytest_plugin.targets import Place, parse_targets
 from trivet_deploy.testing.addresses.native import redirect_glide
-from trivet_deploy.testing.addresses.redirection import for_native_code, key_of, redirect
+from trivet_deploy.testing.addresses.redirection import for_native_code, key_of, redirect, redirected_before
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.contents import Contents, contents_of, empty, fill, scripts_of
 from trivet_deploy.testing.standalone import endpoint_port_of
@@ -31,12 +33,13 @@ from trivet_wire.reply_reader import ErrorReply
 
 # Nothing can listen there.
 _NOWHERE = 0
+_CONNECT_TIMEOUT_S = 2.0
 
 
 class FixedAddresses:
     """`targets` has the groups of servers by name. Raises UsageError."""
 
-    def __init__(self, values: Sequence[str]) -> None:
+    def __init__(self, values: Sequence[str], *, allows_taken: bool = False) -> None:
         self.targets = parse_targets(values)
         self._ports = {place: _NOWHERE for target in self.targets.values() for place in target.roles}
         self._kept: dict[str, Contents] = {}
@@ -46,13 +49,10 @@ class FixedAddresses:
         self._withheld: dict[str, frozenset[bytes]] = {}
         # Clients can look up a name themselves, and then connect to the number.
         self._numbers = {number: address for address in self._ports for number in _numbers_of(*address)}
-        # The addresses at which another server may listen.
-        self._taken = {
-            self._numbers.get((host, port), (host, port))
-            for host, port in [*self._numbers, *(place for place in self._ports if place[0] == "localhost")]
-            if host != "localhost" or not can_listen(port)
-        }
         _require_no_connection({*self._ports, *self._numbers})
+        if not allows_taken:
+            # Where an earlier redirection leads, a server of Trivet listens, as for a worker of pytest-xdist.
+            _require_free(sorted(self._ports.keys() - redirected_before()))
         self._redirect()
         redirect_glide(for_native_code)
 
@@ -115,15 +115,6 @@ class FixedAddresses:
             lines.append(f"trivet: {_listed(list(target.roles))} leads to {name}{limit}")
         return lines
 
-    def warning(self) -> str | None:
-        """Return a line about the addresses at which a client could reach another server, if there are any."""
-        if not self._taken:
-            return None
-        return (
-            f"trivet: WARNING: another server may listen at {_listed(sorted(self._taken))}. A client in native "
-            "code (C, Rust) other than valkey-glide would reach that server, and could delete its data"
-        )
-
 
 def _listed(places: Sequence[Place]) -> str:
     return ", ".join(f"{host}:{port}" for host, port in places)
@@ -143,6 +134,23 @@ def _numbers_of(host: str, port: int) -> list[tuple[str, int]]:
         with contextlib.suppress(OSError, UnicodeError):
             return [key_of(str(each[4][0]), port) for each in _socket.getaddrinfo(host, port, 0, _socket.SOCK_STREAM)]
     return []
+
+
+def _require_free(places: Sequence[Place]) -> None:
+    if taken := [place for place in places if _is_taken(*place)]:
+        raise pytest.UsageError(
+            f"another server listens at {_listed(taken)}. --trivet-at cannot redirect shell scripts and clients in "
+            "native code, so they could delete its data. Stop that server, or use `trivet run`. If all clients of the "
+            "suite use Python's sockets or valkey-glide, add --trivet-allow-taken"
+        )
+
+
+def _is_taken(host: str, port: int) -> bool:
+    if host == "localhost":
+        return not can_listen(port)
+    with contextlib.suppress(OSError, UnicodeError), socket.create_connection((host, port), _CONNECT_TIMEOUT_S):
+        return True
+    return False
 
 
 def _require_no_connection(addresses: set[tuple[str, int]]) -> None:

@@ -35,7 +35,7 @@ def replay_command(item: pytest.Item, seed_options: Sequence[str]) -> list[str]:
         if (value := config.getoption(f"--trivet-{name}")) is not None:
             words.append(f"--trivet-{name}={value}")
     words += [f"--trivet-at={address}" for address in config.getoption("trivet_at", None) or ()]
-    flags = ("--trivet-sync", "--trivet-proxy", "--trivet-endpoint", "--trivet-real-clock")
+    flags = ("--trivet-sync", "--trivet-proxy", "--trivet-endpoint", "--trivet-real-clock", "--trivet-allow-taken")
     words += [flag for flag in flags if config.getoption(flag)]
     return [*words, *seed_options]
 

@@ -94,7 +94,8 @@ class Servers:
         self.config = config
         if self.fixed or not (values := self._option("trivet_at") or config.getini("trivet_at")):
             return
-        self.fixed = fixed = importlib.import_module(f"{__package__}.at").FixedAddresses(values)
+        at = importlib.import_module(f"{__package__}.at")
+        self.fixed = fixed = at.FixedAddresses(values, allows_taken=bool(self._option("trivet_allow_taken")))
         is_alone = not (self._option("numprocesses") or self._option("tx") or hasattr(config, "workerinput"))
         self._ports = fixed.free_ports() if is_alone else {}
         self._names += [name for name in fixed.targets if name not in FIXTURES]

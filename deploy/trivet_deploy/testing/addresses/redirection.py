@@ -70,6 +70,11 @@ def _variables(environment: Mapping[Any, Any]) -> dict[str, str]:
     return {"PYTHONPATH": paths, _VARIABLE: json.dumps(rows)}
 
 
+def redirected_before() -> set[tuple[str, int]]:
+    """Return the addresses that this process or its parent has redirected so far."""
+    return {(host, port) for host, port, _ in json.loads(os.environ.get(_VARIABLE) or "[]")}
+
+
 def inherit() -> None:
     """Use the redirections of the process that has started this one."""
     if text := os.environ.get(_VARIABLE):

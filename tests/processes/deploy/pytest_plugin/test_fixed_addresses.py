@@ -92,8 +92,11 @@ def test_after_it():
 
 
 @pytest.fixture
-def project(tmp_path):
-    return PytestProject(tmp_path)
+def project(tmp_path, request):
+    project = PytestProject(tmp_path)
+    if "real" in request.fixturenames:
+        (project.folder / "pytest.ini").write_text("[pytest]\naddopts = --trivet-allow-taken\n")
+    return project
 
 
 @pytest.fixture
@@ -227,6 +230,19 @@ def test_last():
 """
     output = project.run(at(tests, real), f"--trivet-at=localhost:{real}", *server.split())
     assert "6 passed" in output, output
+
+
+@pytest.mark.unix("its resolver")
+@pytest.mark.parametrize("host", ["localhost", "127.1"])
+def test_a_taken_address_is_refused(project, host):
+    require_redis_server()
+    with LocalServer(server="embedded") as other:
+        call(other.port, "SET", "precious", 1)
+        (project.folder / "reset.sh").write_text(f"redis-cli -p {other.port} flushall")
+        tests = "import subprocess\ndef test_it(): subprocess.run(['sh', 'reset.sh'], check=True)"
+        output = project.run(tests, f"--trivet-at={host}:{other.port}")
+        assert call(other.port, "KEYS", "*") == [b"precious"]
+        assert f"another server listens at {host}:{other.port}" in output and "passed" not in output
 
 
 def test_a_free_address_serves_all_programs(project):

@@ -105,11 +105,10 @@ def real():
 )
 def test_glide_is_redirected(tmp_path, monkeypatch, real, *, packages, tests, options):
     monkeypatch.setenv("PYTHONPATH", str(install_into(tmp_path / "site", *packages)))
-    addresses = f"--trivet-at=localhost:{real}", f"--trivet-at=cluster=127.0.0.2:{real}"
+    addresses = f"--trivet-at=localhost:{real}", f"--trivet-at=cluster=127.0.0.2:{real}", "--trivet-allow-taken"
     output = PytestProject(tmp_path).run(tests.replace("PORT", str(real)), "-v", *addresses, *options)
     assert f"= {tests.count('def test_')} passed" in output, output
     assert "ERROR at" not in output, output
-    assert f"localhost:{real}. A client in native code" in output
 
 
 def test_an_unknown_version_of_glide_is_refused(tmp_path, real):
@@ -118,9 +117,5 @@ def test_an_unknown_version_of_glide_is_refused(tmp_path, real):
     (project.folder / "glide_shared/__init__.py").touch()
     (project.folder / "glide_shared/config.py").write_text("class BaseClientConfiguration: pass")
     tests = "from glide_shared.config import *\ndef test_it(): BaseClientConfiguration()"
-    assert "cannot redirect this version of valkey-glide" in project.run(tests, f"--trivet-at=localhost:{real}")
-
-
-def test_a_quiet_run_warns_of_a_taken_port_too(tmp_path, real):
-    output = PytestProject(tmp_path).run("def test_it(): pass", "-q", f"--trivet-at=localhost:{real}")
-    assert output.count(f"another server may listen at localhost:{real}.") == 1, output
+    output = project.run(tests, f"--trivet-at=localhost:{real}", "--trivet-allow-taken")
+    assert "cannot redirect this version of valkey-glide" in output

@@ -322,9 +322,9 @@ def test_no_job_is_stolen(trivet_server):
 def test_that_fails(trivet_server, trivet_seed):
     assert SHARED.incr("runs") == 1 and trivet_seed < 2
 """
-        output = project.run(tests, "--trivet-at", f"127.0.0.1:{port}")
+        output = project.run(tests, "--trivet-at", f"127.0.0.1:{port}", "--trivet-allow-taken")
     assert "1 failed, 1 passed in" in output
-    assert f"test_that_fails --trivet-at=127.0.0.1:{port} --trivet-seed 2\n" in output
+    assert f"test_that_fails --trivet-at=127.0.0.1:{port} --trivet-allow-taken --trivet-seed 2\n" in output
 
 
 @pytest.mark.nightly(but_first=1)
