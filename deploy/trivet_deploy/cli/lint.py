@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import signal
 import threading
 import time
 from collections.abc import Iterator
@@ -18,7 +19,7 @@ from trivet_deploy.cli.run import run_command
 from trivet_deploy.cli.server_options import ServerChoice, server_option
 from trivet_deploy.lint.linter import Linter
 from trivet_deploy.lint.report import EXIT_STATUS, Report
-from trivet_deploy.lint.watch import LAG_MAX_S, Watch
+from trivet_deploy.lint.watch import Watch
 from trivet_deploy.signals import interrupt_delayed, start_without_signals
 from trivet_deploy.tables import echo
 from trivet_deploy.testing.group_spec import GroupSpec
@@ -29,8 +30,8 @@ _ONLY_WITH_ON: Final = ("seconds", "user", "password", "tls", "cacert", "cert", 
 _ONLY_WITH_COMMAND: Final = ("server", "port", "settings")
 _SECONDS: Final = click.FloatRange(0, min_open=True)
 _COST: Final = (
-    "MONITOR makes the server copy each command with its values to this process, which can halve its throughput. "
-    f"If lint falls {LAG_MAX_S:g} s behind, it stops."
+    "MONITOR makes the server quote each command with its values, which multiplies its CPU time: for a SET of 1 KB in "
+    "Valkey by 13 to 35. Lint stops before it takes the server's spare memory."
 )
 
 
@@ -107,15 +108,27 @@ def _watch_command(linter: Linter, command: tuple[str, ...], choice: ServerChoic
 
 def _watch_server(linter: Linter, address: str, seconds: float, connection: dict[str, Any]) -> None:
     try:
-        watch = Watch(linter, address_of(address), client_options(**connection))
+        watch = Watch(linter, address_of(address), client_options(**connection), is_guarded=True)
     except (OSError, ErrorReply) as error:
         raise click.ClickException(f"{address}: {error}") from error
-    with interrupt_delayed() as signals:
+    with interrupt_delayed() as signals, _without_suspension():
         echo(f"Watching {address} for {seconds:g} s. {_COST}", err=True)
         end_s = time.monotonic() + seconds
-        watch.follow(lambda: bool(signals) or time.monotonic() >= end_s, LAG_MAX_S)
+        watch.follow(lambda: bool(signals) or time.monotonic() >= end_s)
         watch.finish()
         signals.clear()
+
+
+@contextlib.contextmanager
+def _without_suspension() -> Iterator[None]:
+    """After Ctrl-Z, the server would keep all lines, and nothing would guard its memory."""
+    can_suspend = hasattr(signal, "SIGTSTP") and threading.current_thread() is threading.main_thread()
+    previous = signal.signal(signal.SIGTSTP, signal.SIG_IGN) if can_suspend else None
+    try:
+        yield
+    finally:
+        if previous is not None:
+            signal.signal(signal.SIGTSTP, previous)
 
 
 @contextlib.contextmanager

@@ -15,7 +15,7 @@ from trivet_wire.option_keys import KEY_FINDERS
 SCRIPTS: Final = frozenset([b"eval", b"eval_ro", b"evalsha", b"evalsha_ro", b"fcall", b"fcall_ro"])
 PLACES: Final = {name: places for places, _, names in GROUPS for name in names.encode().split()}
 # An address of IPv6 has brackets of its own.
-_HEAD: Final = re.compile(rb'(\d+\.\d+) \[(\d+) (.*?)\] (?=")')
+_HEAD: Final = re.compile(rb'\d+\.\d+ \[(\d+) (.*?)\] (?=")')
 _WORD: Final = re.compile(rb'"((?:[^"\\]++|\\.)*+)"')
 _KEY_BYTES_SHOWN: Final = 120
 _WORDS_SHOWN: Final = 8
@@ -26,7 +26,6 @@ _DIGITS_SHOWN: Final = 8
 class Call:
     """A command that has run. `name` is in lower case, and `client` is an address, `unix:PATH` or `lua`."""
 
-    time_s: float
     database: int
     client: bytes
     name: bytes
@@ -76,7 +75,7 @@ def parse_call(line: bytes) -> Call | None:
     except (ValueError, IndexError):
         return None
     indices = _key_indices(name, words)
-    return Call(float(head[1]), int(head[2]), head[3], name, words, indices, [words[index] for index in indices])
+    return Call(int(head[1]), head[2], name, words, indices, [words[index] for index in indices])
 
 
 def _key_indices(name: bytes, words: Sequence[bytes]) -> list[int]:

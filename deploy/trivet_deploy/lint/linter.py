@@ -3,7 +3,7 @@
 Trivet, Redis 7 and Valkey show a command when it has run or begins to block, with these consequences:
 
 - MULTI appears at once, but the queued commands only just before their EXEC. After DISCARD, or if a watched key has
-  changed, they never appear.
+  changed, they never appear. Lint can judge such a transaction only by its retry.
 - A script appears before its commands, whose client is `lua`. No other command comes between.
 - The end of a connection does not appear, and a later connection can have the same address.
 - All clients of a Unix socket have the same address.
@@ -17,13 +17,22 @@ from typing import Final
 from trivet_deploy.faults.activities import Patterns
 from trivet_deploy.lint.calls import SCRIPTS, Call, shown
 from trivet_deploy.lint.report import Finding, Report
-from trivet_deploy.lint.rules import HOT_TAG, RULES, RULES_BY_NAME, Case, Request, Rule, hashed_part
+from trivet_deploy.lint.rules import (
+    HOT_TAG,
+    RULES,
+    RULES_BY_NAME,
+    SENTINEL_CHANNEL,
+    UNSEEN,
+    Case,
+    Request,
+    Rule,
+    hashed_part,
+)
 from trivet_wire.glob import glob_match
 from trivet_wire.slots import has_hash_tag, key_slot
 
 # Connections, health checks, sentinels and replicas send these without any work of an application.
 _IDLE: Final = frozenset(b"auth client cluster command hello info ping quit replconf reset role select".split())
-_SENTINEL_CHANNEL: Final = b"__sentinel__:hello"
 _OPEN_TRANSACTIONS_MAX: Final = 10_000
 # A longer request is judged in parts.
 _CALLS_MAX: Final = 10_000
@@ -46,6 +55,8 @@ class Linter:
             self._ignored[name].append(text if colon else "*")
         self._patterns = Patterns()
         self._transactions: dict[bytes, Request] = {}
+        # The transactions that have lost their WATCH, by its keys, until a retry shows their commands.
+        self._unseen: dict[frozenset[bytes], Request] = {}
         # The script that runs, with its request.
         self._script: tuple[Call, Request] | None = None
         self._calls_with_keys = 0
@@ -65,11 +76,18 @@ class Linter:
             request.inner.append((script, call))
             self._limit(request)
 
+    def feed_hidden(self, call: Call, count: int) -> None:
+        """Judge a command that has run this many times, and that MONITOR does not show."""
+        self.report.commands += count
+        self._judge(Request(self.test, is_transaction=False, calls=[call]), count)
+
     def _feed_from_client(self, call: Call) -> None:
         client, name = call.client, call.name
         request = self._transactions.get(client)
         if request is not None and _ends_transaction(call, request):
             self._judge(self._transactions.pop(client))
+            if name == b"exec":
+                self._note_exec(request)
             request = None
         if name in (b"watch", b"multi"):
             request = request or self._begin_transaction(client)
@@ -83,6 +101,20 @@ class Linter:
             self._script = call, request
         elif not request.is_transaction:
             self._judge(request)
+
+    def _note_exec(self, request: Request) -> None:
+        watched = frozenset(key for call in request.calls if call.name == b"watch" for key in call.keys)
+        if request.calls[-1].name != b"multi":
+            self._unseen.pop(watched, None)
+        elif watched:
+            self._unseen.setdefault(watched, request)
+            if len(self._unseen) > _OPEN_TRANSACTIONS_MAX:
+                self._add_unseen(self._unseen.pop(next(iter(self._unseen))))
+
+    def _add_unseen(self, request: Request) -> None:
+        remedy = "Let it run once without a conflict, or check that its keys share a slot, and accept it with --ignore."
+        example = f"{request.calls[0].example}; MULTI; ...; EXEC"
+        self._add(UNSEEN, Case("MULTI", request.keys, example, remedy), request.test)
 
     def _begin_transaction(self, client: bytes) -> Request:
         if len(self._transactions) >= _OPEN_TRANSACTIONS_MAX:
@@ -109,6 +141,8 @@ class Linter:
         self._end_script()
         while self._transactions:
             self._judge(self._transactions.popitem()[1])
+        for request in self._unseen.values():
+            self._add_unseen(request)
         for slot, count in self._tagged_calls.most_common(1):
             if count >= _HOT_CALLS_MIN and 2 * count > self._calls_with_keys:
                 key, example, test = self._first_tagged[slot]
@@ -116,7 +150,7 @@ class Linter:
                 self._add(HOT_TAG, Case(f"{{{shown(hashed_part(key))}}}", [key], example, remedy), test, count)
 
     def _count(self, call: Call) -> None:
-        self.report.commands += call.name not in _IDLE and _SENTINEL_CHANNEL not in call.words[1:2]
+        self.report.commands += call.name not in _IDLE and SENTINEL_CHANNEL not in call.words[1:2]
         if call.keys:
             self._calls_with_keys += 1
             if has_hash_tag(key := call.keys[0]):
@@ -124,10 +158,10 @@ class Linter:
                 if slot not in self._first_tagged:
                     self._first_tagged[slot] = key[:1000], call.example, self.test
 
-    def _judge(self, request: Request) -> None:
+    def _judge(self, request: Request, count: int = 1) -> None:
         for rule in RULES:
             for case in rule.find(request):
-                self._add(rule, case, request.test)
+                self._add(rule, case, request.test, count)
 
     def _add(self, rule: Rule, case: Case, test: str | None, count: int = 1) -> None:
         if self._is_ignored(rule, case):

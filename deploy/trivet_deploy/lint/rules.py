@@ -15,25 +15,47 @@ from typing import Final
 import attrs
 
 from trivet_deploy.lint.calls import PLACES, SCRIPTS, Call, shown
+from trivet_wire.glob import glob_match
 from trivet_wire.slots import key_slot
 
 REFUSED: Final = "refused"
 PARTIAL: Final = "partial"
+UNCHECKED: Final = "unchecked"
 WARNING: Final = "warning"
 
 _CLIENT: Final = "trivet_client.redis_py.Redis"
 _SPLIT_BY_SLOT: Final = frozenset([b"mget", b"mset", b"del", b"unlink", b"exists", b"touch"])
-_SENT_TO_ALL: Final = frozenset([b"scan", b"keys", b"dbsize", b"flushdb", b"flushall"])
-_SUBCOMMANDS_OF_ONE_NODE: Final = {
-    b"pubsub": ({b"channels", b"numsub", b"numpat", b"shardchannels"}, "Ask each node, and add up the replies."),
-    b"function": ({b"load", b"delete", b"flush", b"restore"}, f"Send it to each primary, as {_CLIENT} does."),
+_TO_ALL: Final = f"Send it to each primary, as {_CLIENT} does."
+_ASK_ALL: Final = "Ask each node, and add up the replies."
+_TELL_ALL: Final = "Send it to each node."
+# MONITOR does not show these, but INFO counts them. Tools send further ones all the time, such as CONFIG GET.
+HIDDEN: Final = (
+    *("acl|deluser", "acl|load", "acl|setuser", "config|rewrite", "config|set"),
+    *("bgrewriteaof", "bgsave", "save", "client|kill", "client|pause", "client|unblock"),
+)
+# The remedies for the commands that concern only the node that gets them.
+_OF_ONE_NODE: Final = {
+    name.encode(): remedy
+    for names, remedy in [
+        ("scan keys dbsize flushdb flushall function|load function|delete function|flush function|restore", _TO_ALL),
+        ("randomkey", "Choose a primary by its number of keys, and send it there."),
+        ("wait waitaof", "Use synchronous replication, or wait() of a Trivet pipeline."),
+        ("pubsub|channels pubsub|numsub pubsub|numpat pubsub|shardchannels pubsub|shardnumsub", _ASK_ALL),
+        ("info|keyspace lastsave memory|stats function|stats", _ASK_ALL),
+        (f"script|flush script|kill function|kill memory|purge {' '.join(HIDDEN)}", _TELL_ALL),
+    ]
+    for name in names.split()
 }
+SENTINEL_CHANNEL: Final = b"__sentinel__:hello"
 _TAG: Final = re.compile(rb"[^{]*\{([^}]+)\}")
 _PART: Final = re.compile(rb"([:/.|{}#=,@ ]+)")
 _GLOB: Final = re.compile(rb"[*?[\\]")
 _NO_CLUSTER: Final = re.compile(rb"\A#!.*\bflags=\S*no-cluster|\A#!(?s:.*)\bflags\s*=\s*\{[^}]*no-cluster")
-_NOTIFICATION: Final = re.compile(rb"__key(space@|event@|[a-z]*[*?])")
+_NOTIFICATIONS: Final = (b"__keyspace@", b"__keyevent@")
+_INVALIDATIONS: Final = b"__redis__:invalidate"
 _CALLS_SHOWN: Final = 6
+_NAME_BYTES_MAX: Final = 20
+_PATTERN_BYTES_MAX: Final = 100
 
 
 @attrs.define
@@ -183,19 +205,35 @@ def _sort_patterns(words: Sequence[bytes]) -> Iterator[tuple[str, bytes]]:
             yield option.upper().decode(), value
 
 
-def _one_shard(request: Request) -> Iterator[Case]:
-    for call in request.all_calls:
-        if call.name in _SENT_TO_ALL or call.name == b"randomkey":
-            is_plain = call.name in _SENT_TO_ALL and not request.is_transaction and call.client != b"lua"
-            remedy = f"Send it to each primary, as {_CLIENT} does." if is_plain else "Send it to each primary, alone."
-            words = [b"match", *call.words[1:]] if call.name == b"keys" else call.words[2:]
+def _of_one_node(call: Call) -> Case | None:
+    # INFO takes its sections in any order.
+    options = call.words[1:] if call.name == b"info" else call.words[1:2]
+    for name in (call.name, *(call.name + b"|" + word.lower() for word in options if len(word) < _NAME_BYTES_MAX)):
+        if remedy := _OF_ONE_NODE.get(name):
+            title = name.replace(b"|", b" ").upper().decode()
+            words = {b"keys": [b"match", *call.words[1:]], b"scan": call.words[2:]}.get(name, ())
             patterns = [value for word, value in pairwise(words) if word.lower() == b"match"][:1]
-            yield Case(call.title, patterns, " ".join([call.title, *map(shown, patterns)]), remedy)
-        elif call.name in (b"wait", b"waitaof"):
-            yield Case(call.title, (), call.title, "Use synchronous replication, or wait() of a Trivet pipeline.")
-        elif (row := _SUBCOMMANDS_OF_ONE_NODE.get(call.name)) and b"".join(call.words[1:2]).lower() in row[0]:
-            title = b" ".join(call.words[:2]).upper().decode()
-            yield Case(title, (), title, row[1])
+            return Case(title, patterns, " ".join([title, *map(shown, patterns)]), remedy)
+    return None
+
+
+def _one_shard(request: Request) -> Iterable[Case]:
+    return () if request.has_multi else filter(None, map(_of_one_node, request.calls))
+
+
+def _nested_one_shard(request: Request) -> Iterator[Case]:
+    queued = [("MULTI", call) for call in request.calls] if request.has_multi else []
+    for outer, call in [*queued, *((script.title, call) for script, call in request.inner)]:
+        if case := _of_one_node(call):
+            remedy = "No client can send it to the other shards from there. Send it on its own, to each primary."
+            yield Case(outer, case.keys, f"{outer} runs {case.example}", remedy)
+
+
+def _publish_count(request: Request) -> Iterator[Case]:
+    remedy = "The message reaches all subscribers. If you do not use the count, accept this with --ignore."
+    for call in request.all_calls:
+        if call.name == b"publish" and (channels := call.words[1:2]) and SENTINEL_CHANNEL not in channels:
+            yield Case(call.title, channels, f"PUBLISH {shown(channels[0])} ?", remedy)
 
 
 def _unknown_command(request: Request) -> Iterator[Case]:
@@ -204,11 +242,22 @@ def _unknown_command(request: Request) -> Iterator[Case]:
 
 
 def _keyspace_notifications(request: Request) -> Iterator[Case]:
+    remedy = "Subscribe at each primary, and again when the primaries change."
     for call in request.calls:
-        is_subscription = call.name in (b"subscribe", b"psubscribe")
-        if is_subscription and (channels := list(filter(_NOTIFICATION.match, call.words[1:]))):
-            remedy = "Subscribe at each primary, and again when the primaries change."
-            yield Case(call.title, channels, f"{call.title} {shown(channels[0])}", remedy)
+        if call.name in (b"subscribe", b"psubscribe"):
+            if channels := [each for each in call.words[1:] if _gets_notifications(each, call.name == b"psubscribe")]:
+                yield Case(call.title, channels, f"{call.title} {shown(channels[0])}", remedy)
+        elif call.name == b"client" and {b"bcast", b"redirect"}.intersection(map(bytes.lower, call.words[3:])):
+            advice = "Turn tracking on at each primary, with a connection for its invalidations."
+            yield Case("CLIENT TRACKING", (), "CLIENT TRACKING ON ?", advice)
+
+
+def _gets_notifications(channel: bytes, is_pattern: bool) -> bool:
+    if not is_pattern:
+        return channel.startswith(_NOTIFICATIONS) or channel == _INVALIDATIONS
+    # After the fixed beginning come the names of keys, so any rest of the pattern can match.
+    beginnings = (channel[:end] for end in range(1, min(len(channel), _PATTERN_BYTES_MAX) + 1))
+    return any(glob_match(beginning, each) for beginning in beginnings for each in _NOTIFICATIONS)
 
 
 def _same_slot_by_chance(request: Request) -> Iterator[Case]:
@@ -216,7 +265,8 @@ def _same_slot_by_chance(request: Request) -> Iterator[Case]:
         yield _whole(request)
 
 
-# Only a whole run shows this one, so the linter finds its case.
+# Only a whole run shows these, so the linter finds their cases.
+UNSEEN: Final = Rule("unseen-transaction", UNCHECKED, "MONITOR hides a transaction whose WATCH fails", lambda _: ())
 HOT_TAG: Final = Rule("hot-tag", WARNING, "one hash tag puts most of the traffic on one shard", lambda _: (), False)
 RULES: Final = (
     Rule("cross-slot-command", REFUSED, "the keys of a command are in several slots", _cross_slot_command),
@@ -227,8 +277,11 @@ RULES: Final = (
     Rule("other-database", REFUSED, "a cluster has only database 0 by default", _other_database, False),
     Rule("sort-pattern", REFUSED, "a pattern of SORT can name keys in other slots", _sort_pattern),
     Rule("one-shard", PARTIAL, "the command sees only the node that gets it", _one_shard),
+    Rule("nested-one-shard", PARTIAL, "a script or transaction sees only its own shard", _nested_one_shard),
+    Rule("publish-count", PARTIAL, "PUBLISH counts only the subscribers of one node", _publish_count, False),
     Rule("keyspace-notifications", PARTIAL, "a node notifies only of its own keys", _keyspace_notifications),
-    Rule("unknown-command", "unchecked", "lint does not know which arguments are keys", _unknown_command),
+    Rule("unknown-command", UNCHECKED, "lint does not know which arguments are keys", _unknown_command),
+    UNSEEN,
     Rule("same-slot-by-chance", WARNING, "the keys share a slot, but no hash tag", _same_slot_by_chance),
     HOT_TAG,
 )

@@ -45,6 +45,10 @@ def found(story, *ignored):
         ("WATCH a; MULTI; UNWATCH; SET b 1; EXEC", "cross-slot-transaction"),
         ("WATCH a; WATCH b", "cross-slot-transaction"),
         *((f"WATCH a; {end}; MULTI; SET b 1; EXEC", "") for end in ("UNWATCH", "RESET", "QUIT", "MULTI; DISCARD")),
+        ("WATCH a; MULTI; EXEC", "unseen-transaction"),
+        ("WATCH a; MULTI; EXEC; WATCH b; MULTI; SET b 1; EXEC", "unseen-transaction"),
+        ("WATCH a; MULTI; EXEC; @other WATCH a; @other MULTI; @other SET a 1; @other EXEC", ""),
+        ("MULTI; EXEC", ""),
         # The first connection has ended, and a new one has its address.
         *((f"WATCH a; {new}; MULTI; SET b 1; EXEC", "") for new in ("HELLO 3", "CLIENT SETINFO x y", "MULTI")),
         ("EVAL s 1 a; @lua GET b; @other EVAL t 1 b; @lua GET b", "undeclared-key"),
@@ -55,9 +59,16 @@ def found(story, *ignored):
         ("SCRIPT LOAD '#!lua flags=no-cluster\nreturn 1'", "no-cluster-flag"),
         ("FUNCTION LOAD \"#!lua name=l\nf{flags={'no-cluster'}}\"", "no-cluster-flag one-shard"),
         ("EVAL 'return 1 -- flags=no-cluster' 0", ""),
-        *((each, "one-shard") for each in ("SCAN 0", "KEYS *", "FLUSHDB", "PUBSUB NUMSUB x", "EVAL s 0; @lua DBSIZE")),
-        ("HSCAN a 0; PUBSUB SHARDNUMSUB a; SUBSCRIBE a b; PSUBSCRIBE __keys", ""),
-        ("PSUBSCRIBE __key*__:*", "keyspace-notifications"),
+        *((each, "one-shard") for each in ("SCAN 0", "KEYS *", "FLUSHDB", "PUBSUB NUMSUB x", "PUBSUB SHARDNUMSUB a")),
+        *((each, "one-shard") for each in ("INFO server Keyspace", "SCRIPT FLUSH", "MEMORY STATS", "LASTSAVE")),
+        *((each, "nested-one-shard") for each in ("EVAL s 0; @lua DBSIZE", "MULTI; KEYS *; EXEC")),
+        ("KEYS a*; EVAL s 0; @lua KEYS a*", "one-shard nested-one-shard"),
+        *((each, "publish-count") for each in ("PUBLISH news x", "EVAL s 0; @lua PUBLISH news x")),
+        ("HSCAN a 0; SUBSCRIBE a b * __key*; PSUBSCRIBE __keys news:* ?x*; SPUBLISH a x; CLIENT TRACKING ON; INFO", ""),
+        *((f"PSUBSCRIBE {each}", "keyspace-notifications") for each in ("__key*__:*", "*", "__*:expired", "_[_]key*")),
+        *((f"PSUBSCRIBE {each}", "keyspace-notifications") for each in ("__keyspace@0__:a*", "__key?????@0__:a")),
+        ("CLIENT TRACKING ON BCAST", "keyspace-notifications"),
+        ("SUBSCRIBE __redis__:invalidate", "keyspace-notifications"),
         ("SUBSCRIBE news __keyevent@0__:expired", "keyspace-notifications"),
     ],
 )
@@ -124,7 +135,7 @@ def test_ignore(ignored, left):
 
 def test_health_checks_and_sentinels_are_no_traffic():
     assert lint("HELLO 3; PING; INFO; PUBLISH __sentinel__:hello x").status == "unknown"
-    assert lint("PUBLISH news x").status == "ok"
+    assert lint("PUBLISH news x", "publish-count").status == "ok"
 
 
 def test_what_cannot_be_judged_is_said():

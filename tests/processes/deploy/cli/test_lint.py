@@ -2,6 +2,7 @@
 
 import json
 import re
+import signal
 import subprocess
 import sys
 import time
@@ -12,11 +13,9 @@ from tests.support.commands import run_trivet
 from tests.support.forked_commands import run_forked
 from tests.support.processes import unused_ports
 from tests.support.pytest_project import PytestProject
-from trivet_client import Options
+from tests.support.tools import newer_server
 from trivet_deploy import LocalCluster, LocalServer
-from trivet_deploy.lint import watch as watch_module
-from trivet_deploy.lint.linter import Linter
-from trivet_deploy.lint.report import Report
+from trivet_wire.reply_parsing import info_fields
 
 pytestmark = pytest.mark.long
 
@@ -52,6 +51,7 @@ def test_carts():
     [
         ("MGET a b", 0, [], "findings", 1),
         ("MGET a b", 0, ["--ignore", "cross-slot-command:MGET"], "ok", 0),
+        ("CONFIG SET notify-keyspace-events KA", 0, [], "findings", 1),
         ("PING", 0, [], "unknown", 3),
         ("SHUTDOWN NOSAVE", 0, [], "unknown", 3),
         ("MGET a b", 1, [], "command-failed", 4),
@@ -82,11 +82,11 @@ def server():
 @pytest.mark.parametrize("ending", ["signal", "break"])
 def test_a_running_server(server, ending):
     # This user cannot change anything.
-    server.call("ACL", "SETUSER", "watcher", "on", ">word", "+monitor")
+    server.call("ACL", "SETUSER", "watcher", "on", ">word", "+monitor", "+info", "+client|id", "+client|list")
     words = f"-m trivet_deploy.cli lint --on {server.address} --for 600 --user watcher --password word".split()
     with subprocess.Popen([sys.executable, *words], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as lint:
         try:
-            assert "can halve its throughput" in lint.stderr.readline()
+            assert "multiplies its CPU time" in lint.stderr.readline()
             server.call("MGET", "{a}1", "a")
             if ending == "signal":
                 server.call("MGET", "a", "b")
@@ -110,19 +110,29 @@ def test_servers_that_cannot_be_watched(server):
     assert result.returncode == 3 and "nothing was checked" in result.stdout
 
 
-@pytest.mark.parametrize(("delay_s", "is_open"), [(0, True), (100, False)])
-def test_a_watch_that_falls_behind_spares_the_server(server, monkeypatch, delay_s, is_open):
-    watch = watch_module.Watch(Linter(report := Report()), server.address, Options(password="secret"))
-    server.call_all(*[("GET", "a")] * 5)
-
-    class Clock:
-        def monotonic(self):
-            return time.monotonic() + delay_s * report.commands
-
-    monkeypatch.setattr(watch_module, "time", Clock())
-    watch.follow(lambda: report.commands == 5, lag_max_s=60)
-    assert (watch.is_open, not report.gaps) == (is_open, is_open)
-    watch.finish()
+@pytest.mark.parametrize("program", ["valkey", pytest.param("trivet", marks=pytest.mark.release)])
+def test_a_busy_server_keeps_its_keys(program):
+    with LocalServer(server=newer_server(program) if program == "valkey" else program) as single:
+        node = single.servers[0]
+        node.call("MSET", *(word for number in range(1000) for word in (number, "x" * 1000)))
+        used_bytes = int(info_fields(node.call("INFO", "memory"))["used_memory"])
+        node.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", used_bytes + 8 * 2**20)
+        result = run_trivet("lint", "--on", node.address, "--for", 0.1)
+        assert result.returncode == 3 and "Raise its maxmemory" in result.stdout
+        node.call("CONFIG", "SET", "maxmemory", used_bytes + 36 * 2**20)
+        words = [sys.executable, *f"-m trivet_deploy.cli lint --on {node.address} --for 600".split()]
+        with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as lint:
+            try:
+                lint.stderr.readline()
+                lint.send_signal(signal.SIGTSTP)
+                deadline_s = time.monotonic() + 60
+                while lint.poll() is None and time.monotonic() < deadline_s:
+                    node.call_all(*[("MGET", *(f"missing:{'x' * 40}:{number}" for number in range(100)))] * 20)
+                output, _ = lint.communicate(timeout=1)
+            finally:
+                lint.kill()
+        assert node.call("DBSIZE") == 1000
+        assert "has stopped to spare the server's memory" in output
 
 
 @pytest.mark.parametrize("options", ["", pytest.param("-n2 --trivet-server=trivet", marks=pytest.mark.release)])
