@@ -180,6 +180,7 @@ class TrafficRecord:
     offset_s  the time of the drill minus that of the relay
     tallies   from the start of learning, the first fault, the recovery, and then every few seconds
     has_lost_data  a server has returned without its keys
+    is_unmet  the drill has held the outage for slow work, and no request has come
     """
 
     shard: int = 0
@@ -195,6 +196,7 @@ class TrafficRecord:
     offset_s: float = 0.0
     tallies: list[WriteCounts] = attrs.Factory(list)
     has_lost_data: bool = False
+    is_unmet: bool = False
 
     @property
     def watched_s(self) -> float:

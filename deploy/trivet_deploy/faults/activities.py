@@ -106,6 +106,7 @@ class Activity:
     worked_s     when the reply to that request came
     refused_s    when a server last refused a request, with the code `refusal`
     failed_s     when it last got any error, which has the code `error`
+    cut_s        when a connection last ended while a request waited for its reply
     on_replica   the open connections through the endpoint that have answered it with READONLY
     has_left     the application has ended this subscription by a command; `leaves` counts how often
     waits_at     the servers at which it is blocked or subscribed now
@@ -150,6 +151,7 @@ class Activity:
     failed_s: float = NEVER
     error: str = ""
     on_replica: int = 0
+    cut_s: float = NEVER
 
     @property
     def id(self) -> ActivityId:
@@ -159,6 +161,10 @@ class Activity:
     def text(self) -> str:
         """For example "SET cart:*" or "subscription to news"."""
         return f"{self.command or self.work} {self.name}".strip()
+
+    @property
+    def longest_pause_s(self) -> float:
+        return max(self.rhythm.pauses_s, default=0.0)
 
     def use_key(self, key: str, now_s: float) -> None:
         if self.keys is not None and "*" in self.name:

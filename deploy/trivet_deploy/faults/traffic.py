@@ -68,11 +68,12 @@ class Summary:
     unanswered     the requests whose connection has ended before their reply
     reconnections  the connections that have replaced a broken one
     connected_s    when the application last connected to each server, by the port as text
-    resent         writes that have succeeded after a server had read an equal one without replying, by command and key
+    resent         writes that have succeeded after a server had read an equal one unanswered, by command and pattern
     has_struck     whether the last lose_reply() or hang() has met the application
     refused        the open connections whose last request a server has refused, as with READONLY
     lost_replies   the commands whose replies lose_reply() has dropped
     turned_away    the connections that the endpoint has reset before their first request
+    kept_out       the connections that keep_out() has closed
     """
 
     time_s: float = 0.0
@@ -87,6 +88,7 @@ class Summary:
     lost_replies: list[str] = attrs.Factory(list)
     refused: int = 0
     turned_away: int = 0
+    kept_out: int = 0
 
 
 @attrs.frozen
@@ -239,6 +241,7 @@ class Watch:
                 return
             if self._side is _Side.APPLICATION and self.port in self._traffic.closed_ports and not self._works:
                 self.is_kept_out = True
+                self._traffic.totals.kept_out += 1
                 self._ignore()
                 return
             if words and not is_acknowledgement(words):
@@ -266,6 +269,8 @@ class Watch:
         if self._side is _Side.APPLICATION:
             unanswered = [each for each in self._pending if each.activity is not None]
             traffic.totals.unanswered += len(unanswered)
+            for activity in filter(None, (each.activity for each in unanswered)):
+                activity.cut_s = traffic.clock()
             is_broken = not by_client or self._pending or self.hangs or self._was_refused
             traffic.broken += bool(self._works and is_broken)
             # In a session, the client asks for the receipts, and repeats only what has not run.
@@ -516,7 +521,7 @@ class Watch:
             traffic.unanswered_writes[request.digest] -= 1
             if not traffic.unanswered_writes[request.digest]:
                 del traffic.unanswered_writes[request.digest]
-            _count(traffic.totals.resent, f"{_text(request.command.upper())} {_text(request.key)}".strip())
+            _count(traffic.totals.resent, f"{_text(request.command.upper())} {request.activity.name}".strip())
 
     def _failed(self, request: _Request, reply: bytes) -> None:
         code = found[1].decode() if (found := _CODE.match(reply)) else "ERR"

@@ -1,11 +1,12 @@
 """Keeps passwords and tokens out of a recording, and so out of the terminal and all reports."""
 
 import re
-from base64 import b64decode
+from base64 import b64decode, urlsafe_b64decode
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Final, TypeVar, cast
 from urllib.parse import quote, quote_plus, unquote, unquote_plus
+from uuid import UUID
 
 import attrs
 
@@ -23,6 +24,12 @@ _IN_HEADER: Final = re.compile(r'(\w+)="?([^\s",;]+)')
 _LENGTH_MIN: Final = 6
 # No ordinary word contains a secret of this length by chance.
 _UNIQUE_LENGTH: Final = 12
+# Rails puts `--` before the signature.
+_SEPARATOR: Final = re.compile(r"[.:|]|--")
+_ID: Final = re.compile(rb"[\w+/=-]{%d,}" % _UNIQUE_LENGTH)
+_UUID_BYTES: Final = 16
+# Gorilla's cookies have Base64 inside Base64.
+_LAYERS_MAX: Final = 2
 
 _Data = TypeVar("_Data")
 
@@ -34,9 +41,24 @@ def secrets_in(headers: Sequence[tuple[str, str]], urls: Iterable[str], bodies: 
         pairs = [*_IN_QUERY.findall(text), *_IN_JSON.findall(text)]
         found.update(value for name, value in pairs if _is_secret(name, value))
     found |= {decode(each) for each in found for decode in (unquote, unquote_plus)}
-    # A signed cookie has the session's ID, which becomes a key, before its signature.
-    found |= {part for each in found for part in re.split("[.:|]", each) if len(part) >= _UNIQUE_LENGTH}
-    return with_url_forms(each for each in found if len(each) >= _LENGTH_MIN)
+    return with_url_forms(each for each in _with_contents(found, _LAYERS_MAX) if len(each) >= _LENGTH_MIN)
+
+
+def _with_contents(tokens: set[str], layers: int) -> set[str]:
+    """Add what the tokens contain. A session's ID, which becomes a key, can be encoded and signed."""
+    parts = {part for each in tokens for part in _SEPARATOR.split(each) if len(part) >= _UNIQUE_LENGTH}
+    decoded = {run for each in parts if layers for run in _decoded_texts(each)}
+    return tokens | parts | (_with_contents(decoded, layers - 1) if decoded else set())
+
+
+def _decoded_texts(token: str) -> Iterator[str]:
+    """Yield the IDs in the token's Base64, of either alphabet, or in its hexadecimal digits."""
+    for decode in (bytes.fromhex, lambda text: urlsafe_b64decode(f"{text}==")):
+        with suppress(ValueError):
+            data = decode(token)
+            yield from (run.decode() for run in _ID.findall(data))
+            if len(data) == _UUID_BYTES:
+                yield from (data.hex(), str(UUID(bytes=data)))
 
 
 def with_url_forms(secrets: Iterable[str]) -> set[str]:
@@ -47,7 +69,7 @@ def with_url_forms(secrets: Iterable[str]) -> set[str]:
 
 def masked(text: str, secrets: Iterable[str]) -> str:
     """Hide the secrets, and those in the query of any URL. A short one is hidden only as a word of its own."""
-    for secret in sorted(secrets, key=len, reverse=True):
+    for secret in sorted((each for each in secrets if each in text), key=len, reverse=True):
         form = re.escape(secret)
         text = re.sub(form if len(secret) >= _UNIQUE_LENGTH else rf"(?<![A-Za-z0-9]){form}(?![A-Za-z0-9])", "***", text)
     return _IN_QUERY.sub(lambda pair: f"{pair[1]}=***" if _is_secret(pair[1], pair[2]) else pair[0], text)

@@ -43,6 +43,9 @@ _COUNTS_KEPT: Final = 20
 # Work with shorter pauses meets each failover anyway.
 _SLOW_S: Final = 0.75
 _HOLD_MAX_S: Final = 100.0
+_LONG_JOB_FACTOR: Final = 3
+# The relay needs a moment to notice a kill.
+_NOTICE_S: Final = 0.2
 _PATIENCE_S: Final = 2.0
 # Many applications send PING long before they begin to work.
 _ONLY_PINGS_S: Final = 10.0
@@ -123,13 +126,44 @@ class Watcher:
 
     async def hold_outage(self, ports: Sequence[int]) -> None:
         """Keep the application from the nodes that can take over, until its slowest work has met the outage."""
-        if self._layout.proxy is None and (pause_s := self.slowest_pause_s):
-            hold_s = min(pause_s + _PATIENCE_S, _HOLD_MAX_S)
-            self._recorder.add_event("drill", NOTE, f"holds the outage for {hold_s:.0f} s, to reach the slowest work")
-            await self._ask(partial(self._links.keep_out, ports))
-            end_s = trio.current_time() + hold_s
-            await self._until(lambda _: trio.current_time() >= end_s, hold_s)
-            await self.heal()
+        if self._layout.proxy is not None:
+            return
+        await self._until(lambda now: not self._busy(now), _NOTICE_S)
+        busy, kept_out = self._busy(self._summary), self._summary.kept_out
+        pause_s = max([self.slowest_pause_s, *(each.longest_pause_s for each in busy)])
+        if not (pause_s or busy):
+            return
+        hold_s = min(pause_s + _PATIENCE_S, _HOLD_MAX_S)
+        self._recorder.add_event("drill", NOTE, f"holds the outage for {hold_s:.0f} s, to reach the slowest work")
+        await self._ask(partial(self._links.keep_out, ports))
+        await self._pass_time(hold_s)
+        if busy and self._summary.kept_out == kept_out:
+            # The present job can take longer than all that the drill has seen.
+            limit_s = min(_LONG_JOB_FACTOR * hold_s, self._timeout_s)
+            if await self._until(lambda now: now.kept_out > kept_out, limit_s):
+                await self._pass_time(_PATIENCE_S)
+            else:
+                self.record.is_unmet = True
+        await self.heal()
+
+    def _busy(self, summary: Summary) -> list[Activity]:
+        """Return the work that can sleep through a failover, because the kill has cut none of its requests.
+
+        A worker's jobs count in any case. Other slow work counts only if nothing else has met the outage, or soon will.
+        """
+        record, listening = self.record, (Work.SUBSCRIPTION, Work.NOTIFICATIONS, Work.TRACKING)
+        cut = {each.id for each in summary.activities if each.cut_s > record.before.time_s}
+        requests = [each for each in record.expected if each.work not in listening]
+        slow = [each for each in requests if each.id not in cut and not 0 < each.longest_pause_s <= _SLOW_S]
+        return [
+            each
+            for each in slow
+            if (each.work is Work.BLOCKING or each.taken_s or slow == requests) and not may_end(each, record.may_end)
+        ]
+
+    async def _pass_time(self, seconds: float) -> None:
+        end_s = trio.current_time() + seconds
+        await self._until(lambda _: trio.current_time() >= end_s, seconds)
 
     def restored(self) -> None:
         self._faulty_ports = []

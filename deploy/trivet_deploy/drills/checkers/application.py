@@ -76,7 +76,7 @@ class Judgement:
     outage_s        for how long at least one of its activities did not work
     shard_outage_s  for how long the broken shard took no write of the drill's workers
     errors          error replies by their codes, without redirections
-    resent_writes   writes that it sent again after a lost reply, by command and key
+    resent_writes   writes that it sent again after a lost reply, by command and pattern
     urls            what the probes have met
     notes           like remarks, but they do not change the verdict
     slower_rate     a rate of probes that the application's limit permits, if they have exceeded it
@@ -187,7 +187,7 @@ def _decide(
         return Result.NOT_JUDGED, [*responses.unrelated()], "rate-limit" if responses.is_limited else "unrelated-errors"
     if is_load_short and not application.has_lost_data:
         return Result.NOT_JUDGED, ["the load ended too early"], "short-load"
-    if traffic is not None and wait is None:
+    if traffic is not None and (wait is None or traffic.is_unmet):
         return Result.NOT_REACHED, [f"the fault has not reached the application: {_why_spared(traffic)}"], None
     if application.is_unobserved and not (application.probes or application.check or (load and load.status == 0)):
         reason = "the drill cannot see the application's traffic on these servers; add --probe or --check"
@@ -277,6 +277,8 @@ def _ignored_commands(application: ApplicationRecord) -> Iterator[str]:
 
 
 def _why_spared(traffic: TrafficRecord) -> str:
+    if traffic.is_unmet:
+        return "it sent no request during the outage. Give it shorter jobs, or raise --learn above their length"
     if traffic.expected:
         return "it had no request or reply for the fault to strike. Keep it busy during the drill"
     if traffic.spared:
@@ -294,9 +296,10 @@ def _with_traffic(
     spared = [f"The fault has not reached its {untested}. --key chooses another shard."] if untested else []
     # The standard drill has several faults, which break different nodes.
     remarks, notes = ([], spared) if recording.has_budget else (spared, [])
+    outage_s = (judgement.outage_ended_s or 0) - (recording.fault_s or 0)
     return attrs.evolve(
         judgement,
-        remarks=[*judgement.remarks, *remarks, *_remarks(traffic, wait, missing)],
+        remarks=[*judgement.remarks, *remarks, *_remarks(traffic, wait, missing), *_unmet(traffic, outage_s)],
         notes=[*judgement.notes, *notes],
         has_recovered=not missing,
         outage_s=sum(end_s - start_s for start_s, end_s in outage_periods(traffic)),
@@ -307,6 +310,16 @@ def _with_traffic(
         resent_writes=_added(before.resent, final.resent),
         missing=list({each.text: _missing(each, wait, traffic.offset_s) for each in missing}.values()),
     )
+
+
+def _unmet(traffic: TrafficRecord, outage_s: float) -> Iterator[str]:
+    """An attempt to connect to a dead node leaves no trace. So only frequent work has met an outage for certain."""
+    before, final = (
+        (each.unanswered, each.errors, each.turned_away, each.kept_out) for each in (traffic.before, traffic.final)
+    )
+    is_slow = all(0 < outage_s < each.longest_pause_s and not each.waits_at for each in traffic.expected)
+    if before == final and is_slow and not traffic.is_unmet:
+        yield f"No request is known to have met the outage of {outage_s:.1f} s, because its work pauses for longer."
 
 
 def _missing(loss: Loss, wait: Wait, offset_s: float) -> Missing:

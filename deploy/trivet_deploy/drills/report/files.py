@@ -3,7 +3,7 @@
 import json
 import math
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import attrs
 import jinja2
@@ -23,6 +23,7 @@ from trivet_deploy.drills.report.tables import (
     verdict,
     verdict_color,
 )
+from trivet_deploy.faults.activities import Activity
 from trivet_deploy.tables import printable
 
 _LOST_WRITES_MAX: Final = 100
@@ -81,9 +82,16 @@ class Report:
         self._drills.append((headline.severity if headline else math.inf, row, section))
         self._drills.sort(key=lambda each: each[0])
         name = f"{number:02}-{recording.scenario}-{recording.target}.json"
-        (self._folder / name).write_text(json.dumps(attrs.asdict(findings)))
+        (self._folder / name).write_text(json.dumps(attrs.asdict(findings, value_serializer=_without_keys)))
         summary = summary_table([row for _, row, _ in self._drills])
         write_sections(self.page, self._heading, summary, [each for _, _, each in self._drills])
+
+
+def _without_keys(owner: object, field: "attrs.Attribute[object] | None", value: Any) -> Any:
+    """Number the keys behind an activity's pattern. Such a key can be a session's ID, or a token."""
+    if isinstance(owner, Activity) and field is not None and field.name == "keys" and value:
+        return {str(number): rhythm for number, rhythm in enumerate(value.values(), 1)}
+    return value
 
 
 def write_sections(page: Path, heading: str, summary: Table, sections: list[Section]) -> None:

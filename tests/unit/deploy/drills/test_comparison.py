@@ -394,3 +394,24 @@ async def test_fast_work_is_learned_soon_and_later_work_is_named(autojump_clock,
 )
 def test_ids_in_keys_become_stars(key, pattern):
     assert Patterns().of("GET", key) == pattern
+
+
+@pytest.mark.parametrize(
+    ("jobs_s", "dies", "result"),
+    [
+        ([2.6, 3.7, 3.1], True, "failed"),
+        ([2.6, 3.7, 3.1], False, "passed"),
+        # The job at the kill is longer than the drill expects.
+        ([2, 2, 2, 9], True, "failed"),
+        ([2, 2, 2, 9], False, "passed"),
+        ([2, 2, 2, 22], False, "not reached"),
+    ],
+)
+async def test_a_kill_meets_a_busy_worker(autojump_clock, nursery, monkeypatch, jobs_s, dies, result):
+    async def without_thread(function):
+        return function()
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", without_thread)
+    world, lengths_s = World(nursery, 0), itertools.chain(jobs_s, itertools.repeat(jobs_s[0]))
+    world.thread(lambda call: call("BLPOP jobs 1", "*1\r\n:1"), lambda: next(lengths_s), dies)
+    assert (await world.drill()).result == result

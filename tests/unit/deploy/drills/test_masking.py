@@ -1,10 +1,12 @@
 """Which parts of probes are secrets."""
 
-from base64 import b64encode
+from base64 import b64encode, urlsafe_b64encode
+from urllib.parse import quote
+from uuid import UUID
 
 import pytest
 
-from trivet_deploy.drills.application.masking import masked, secrets_in
+from trivet_deploy.drills.application.masking import masked, secrets_in, without_cookies
 from trivet_deploy.drills.application.probe import named_pages
 
 
@@ -29,6 +31,27 @@ def test_a_secret_is_hidden_in_each_form_in_which_the_application_uses_it():
     )
     text = "sesssessionIdOfAda open sesame hunter22 London coffee en-GB,en"
     assert masked(text, secrets) == "sess*** *** *** London coffee en-GB,en"
+
+
+SESSION = "3f2b8c1e-9a4d-4e6f-b7c0-5d1a2e3f4b6c"
+
+
+@pytest.mark.parametrize(
+    "cookie",
+    [
+        b64encode(SESSION.encode()).decode(),
+        quote(b64encode(f'"{SESSION}"?'.encode())) + "--0123456789abcdef",
+        f"{SESSION}--0123456789abcdef",
+        "eyJhbGciOiJIUzI1NiJ9." + urlsafe_b64encode(f'{{"sid":"{SESSION}"}}'.encode()).decode().rstrip("=") + ".abc",
+        urlsafe_b64encode(b"1798646400|" + urlsafe_b64encode(b"\x0c\x00" + SESSION.encode()) + b"|\xff").decode(),
+        urlsafe_b64encode(UUID(SESSION).bytes).decode().rstrip("="),
+        SESSION.encode().hex(),
+    ],
+)
+def test_the_id_inside_an_encoded_cookie_is_hidden(cookie):
+    key = f"spring:session:{SESSION}"
+    assert masked(key, secrets_in([("Cookie", f"SESSION={cookie}")], [], [])) == "spring:session:***"
+    assert without_cookies({key: 1}, [f"SESSION={cookie}"]) == {"spring:session:***1": 1}
 
 
 def test_pages_that_differ_only_in_what_is_hidden_have_different_names():

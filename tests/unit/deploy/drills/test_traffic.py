@@ -338,6 +338,30 @@ def test_the_relay_hides_a_token_in_the_form_of_a_url(drill):
     assert [list(each.keys) for each in drill.summary().activities] == [["rl:***"]]
 
 
+@pytest.mark.parametrize(("pause_s", "expected"), [(0.5, "passed"), (4, PARTLY)])
+def test_an_outage_between_two_requests_is_only_a_partial_test(drill, pause_s, expected):
+    watch = drill.connect(OLD, SET)
+    drill.now_s += pause_s
+    drill.talk(watch, SET)
+    drill.fault()
+    drill.connect(NEW, SET)
+    drill.wait()
+    recording = drill.findings().recording
+    recording.outage_ended_s = 1.2
+    assert verdict(evaluate(recording)) == expected
+
+
+def test_a_report_has_no_key_behind_a_pattern(drill, tmp_path):
+    write = ("SET {b}:session:7firstSessionOfAda 1", "+OK")
+    drill.connect(OLD, write, (write[0], None))
+    drill.fault()
+    drill.connect(NEW, write)
+    drill.wait()
+    Report(tmp_path).add(findings := drill.findings())
+    assert findings.application.resent_writes == {"SET {b}:session:*": 1}
+    assert [path for path in tmp_path.iterdir() if "SessionOfAda" in path.read_text()] == []
+
+
 def test_renewed_cookies_are_hidden_afterwards_and_stay_different_keys(drill):
     sessions = ["7firstSessionOfAda", "7otherSessionOfAda"]
     drill.connect(OLD, *((f"GET {{b}}:{each}", "$-1") for each in sessions))
