@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -265,6 +266,20 @@ def test_a_backup_has_one_moment(cluster: LocalCluster, node: ServerProcess, mon
     trivet("restore", node.directory / "backup", at(node))
     first, second, third = map(int, node.call("MGET", *"abc"))
     assert first >= second >= third >= first - 1
+
+
+def test_a_backup_ends_only_its_own_pause(cluster: LocalCluster, tmp_path: Path) -> None:
+    paused, other, _ = ports(cluster)
+    call(paused, "CLIENT", "PAUSE", 600_000, "WRITE")
+    try:
+        trivet("backup", at(cluster), tmp_path)
+        assert call(other, "PUBLISH", "news", "") == 0
+        with socket.create_connection((HOST, paused), 0.5) as waiting:
+            waiting.sendall(b"PUBLISH news x\r\n")
+            with pytest.raises(TimeoutError):
+                waiting.recv(1)
+    finally:
+        call(paused, "CLIENT", "UNPAUSE")
 
 
 def test_a_user_who_may_not_pause_learns_the_remedy(cluster: LocalCluster, tmp_path: Path) -> None:

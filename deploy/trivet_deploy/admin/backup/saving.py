@@ -21,11 +21,12 @@ from typing import Final
 import trio
 
 from trivet_deploy.admin.backup.contents import Contents, verify
-from trivet_deploy.admin.backup.layout import Primary, Servers
+from trivet_deploy.admin.backup.layout import Primary, Servers, open_for_transfer
 from trivet_deploy.admin.backup.manifest import write_manifest
-from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError
+from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError, errors_of
 from trivet_deploy.admin.backup.snapshots import Download
 from trivet_deploy.model.info import sync_problem
+from trivet_wire.connection import encode_request
 from trivet_wire.failures import unwrap_group
 from trivet_wire.process.files import delete_if_possible
 from trivet_wire.units import MS_PER_S
@@ -34,6 +35,7 @@ _PARTIAL_FILES: Final = "shard-*.partial"
 # The servers end the pause by themselves after this time, also if this process is killed.
 _PAUSE_MAX_S: Final = 5
 _PAUSES_MAX: Final = 3
+_PROBE_S: Final = 0.5
 _WITHOUT_PAUSE: Final = "--no-consistent needs no pause, but saves each shard at another moment."
 _DELAY: Final = b"repl-diskless-sync-delay"
 
@@ -118,7 +120,21 @@ class _Copier:
     async def _streams_at_once(self, primary: Primary) -> bool:
         """Redis by default delays a diskless snapshot for five seconds, which is too long for a pause."""
         [reply] = await self._servers.call_all(primary.address, [("CONFIG", "GET", _DELAY)])
-        return reply == [_DELAY, b"0"]
+        return bool(reply == [_DELAY, b"0"])
+
+    async def _is_paused(self, primary: Primary) -> bool:
+        """Return whether somebody else has paused the writes. INFO does not tell, but a script waits then."""
+        with errors_of(primary.address):
+            connection = await open_for_transfer(primary.address, self._servers.options)
+            try:
+                await connection.send(encode_request(["EVAL", "return", 0]))
+                # A server that is only slow answers both late.
+                await self._servers.call(primary.address, "PING")
+                with trio.move_on_after(_PROBE_S) as waiting:
+                    await connection.receive()
+            finally:
+                connection.close_now()
+        return waiting.cancelled_caught
 
     async def _pause(self, primary: Primary) -> None:
         try:
@@ -137,6 +153,8 @@ class _Copier:
         if self._pauses == _PAUSES_MAX:
             raise BackupError(f"gave up after {_PAUSES_MAX} pauses of writes; try later. {_WITHOUT_PAUSE}")
         self._pauses += 1
+        # CLIENT UNPAUSE would also end the pause of an operator, who may rely on it while the data move elsewhere.
+        running = [primary for primary in layout if not await self._is_paused(primary)]
         deadline_s = trio.current_time() + _PAUSE_MAX_S
         try:
             with trio.move_on_at(deadline_s):
@@ -147,6 +165,6 @@ class _Copier:
                 raise TemporaryError(f"the snapshots did not start within the pause of {_PAUSE_MAX_S} s")
         finally:
             with trio.CancelScope(deadline=deadline_s + 1, shield=True):
-                for primary in layout:
+                for primary in running:
                     with contextlib.suppress(BackupError):
                         await self._servers.call(primary.address, "CLIENT", "UNPAUSE")

@@ -407,7 +407,7 @@ def test_ids_in_keys_become_stars(key, pattern):
         ([2, 2, 2, 22], False, "not reached"),
     ],
 )
-async def test_a_kill_meets_a_busy_worker(autojump_clock, nursery, monkeypatch, jobs_s, dies, result):
+async def test_a_kill_meets_a_busy_worker(autojump_clock, nursery, monkeypatch, *, jobs_s, dies, result):
     async def without_thread(function):
         return function()
 
