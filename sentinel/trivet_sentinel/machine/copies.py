@@ -149,8 +149,12 @@ def expects_better(group: Group, copy: Copy) -> bool:
     if primary.keeps_files is None:
         return any(node.keeps_files for node in group.replicas.values())
     if primary.keeps_files and not group.cluster and lacks_first_copy(primary):
-        # It has returned empty, as the replica that its configuration makes it. Its predecessor may still be away.
-        return copy is Copy.NONE and any(node.down_since_ms is not None for node in group.replicas.values())
+        # It has returned empty, as the replica that its configuration makes it. Its predecessor may still be away, or
+        # may be back and have yet to answer INFO. So only if all nodes are empty is there nothing to wait for.
+        others = group.replicas.values()
+        return copy is Copy.NONE and any(
+            each.down_since_ms is not None or not lacks_first_copy(each) for each in others
+        )
     return primary.keeps_files
 
 
