@@ -185,9 +185,6 @@ def test_a_primary_keeps_its_announced_epoch_although_another_one_announces_a_gr
     check_that_the_heir_keeps_the_slots(system, primary, heir)
 
 
-@pytest.mark.xfail(
-    strict=True, reason="a primary does not renew its claim after a forced election that nobody hears of"
-)
 def test_the_primary_keeps_its_writes_if_the_winner_of_a_forced_election_dies_before_it_announces_that(simulate):
     system = simulate(Deployment(shards=3, sentinels=0, mode="async", appendfsync="always"))
     primary, replica = system.shards[0]

@@ -239,6 +239,10 @@ def answer_vote_request(state: ClusterState, link: Link, candidate: ClusterNode,
     state.record(primary, timeline.VOTED, candidate, f"epoch {state.current_epoch}")
 
 
+def is_forced(request: Message) -> bool:
+    return _FORCED in request.payload
+
+
 def _refusal_reason(state: ClusterState, candidate: ClusterNode, message: Message) -> str:
     """Return why this node does not vote for a candidate; empty if it does."""
     request = message.sender
@@ -258,7 +262,7 @@ def _claim_refusal_reason(state: ClusterState, candidate: ClusterNode, message: 
         return "its primary is unknown"
     if IN_SYNC in primary.metadata:
         return "the record of its shard names the primary"
-    if primary.flags & FAIL == 0 and _FORCED not in message.payload:
+    if primary.flags & FAIL == 0 and not is_forced(message):
         return "its primary is up"
     has_voted = primary.last_vote_ms != NEVER and state.now_ms - primary.last_vote_ms < state.options.node_timeout_ms
     if has_voted and primary.last_vote_id != candidate.id:

@@ -13,8 +13,9 @@ new epoch, in case no other node has heard of it either.
 A primary that runs a long command waits for its end, but only for half of that time. Then it answers with the end of
 what it has sent. It has acknowledged no later write, and withholds those replies (server/output.py).
 
-CLUSTER FAILOVER FORCE begins with step 3. A primary that has restarted with older data than a replica has begins with
-step 2: it sends MFPAUSED without a request. (Redis: "CLUSTER manual failover" in cluster.c.)
+CLUSTER FAILOVER FORCE begins with step 3. The primary does not pause, but gives up in the same way. A primary that has
+restarted with older data than a replica has begins with step 2: it sends MFPAUSED without a request. (Redis: "CLUSTER
+manual failover" in cluster.c.)
 
 A primary that shuts down, or whose disk has failed, invites a replica to begin with step 1: it sends MFSTART itself.
 Older releases ignore that.
@@ -70,6 +71,13 @@ def start_forced(state: ClusterState) -> None:
     state.manual_failover = ManualFailover(state.now_ms + _TIMEOUT_MS)
     state.record(state.primary_of(state.myself), timeline.REQUESTED, state.myself, "forced")
     election.start_forced(state)
+
+
+def note_vote_request(state: ClusterState, candidate: ClusterNode, request: Message) -> None:
+    """If a replica of this primary forces an election, it can win and fail before anyone has heard of that."""
+    is_own = state.myself.is_primary() and candidate.primary_id == state.myself.id
+    if is_own and election.is_forced(request) and state.manual_failover.until_ms == NEVER:
+        state.manual_failover = ManualFailover(state.now_ms + _TIMEOUT_MS)
 
 
 def handover_obstacle(state: ClusterState, has_replication_link: bool) -> str:
@@ -253,9 +261,8 @@ def _primary_paused(state: ClusterState, sender: ClusterNode, request: bytes, of
 def _give_up(state: ClusterState) -> None:
     state.log("warning", "Manual failover timed out.")
     state.record(state.shard_primary(state.myself), timeline.GAVE_UP, state.myself)
-    was_primary = state.manual_failover.replica_id != ""
     state.manual_failover = ManualFailover(NEVER)
-    if was_primary:
+    if state.myself.is_primary():
         state.renews_claim = True
         confirmation.require_confirmation(state)
     elif state.candidacy.forced:

@@ -339,6 +339,7 @@ def _handle_message(state: ClusterState, link: Link, sender: ClusterNode, messag
         state.effects.append(DeliverToShardSubscribers(message.payload[0], message.payload[1]))
     elif message.kind == messages.AUTH_REQUEST:
         election.answer_vote_request(state, link, sender, message)
+        manual_failover.note_vote_request(state, sender, message)
     elif message.kind == messages.AUTH_ACK:
         election.count_vote(state, sender, message.sender.current_epoch)
     elif message.kind in (messages.MANUAL_START, messages.MANUAL_PAUSED):
