@@ -465,7 +465,6 @@ def test_a_forced_failover_counts_from_when_a_stalled_node_can_read_the_command(
     assert check(load) == {Reason.FORCED}
 
 
-@pytest.mark.xfail(strict=True, reason="the check excuses an unheard successor's writes only if it loses its role")
 def test_a_successor_that_is_cut_off_during_a_move_may_lose_its_writes_to_that_slot(simulate):
     """The successor and the move's target both serve the slot, so one of them must lose (number 7 of the losses)."""
     system = simulate(Deployment(shards=3, sentinels=0, mode="async"))

@@ -11,6 +11,7 @@ Each lost write to the plain log needs an excuse (excuses.py). Only these events
     an operator forces a promotion              all of these                                          FORCED
     a promoted node is replaced after a fault,  its own                                               UNHEARD
     and the others have never heard of it
+    such a node has missed a slot move          its own and the target's, while both claim the slot   UNHEARD
     a replaced primary restarts, no cluster     its own, until it settles                             RETURNED
     a node restarts without writes that its     those that no other node has                          UNSAVED
     disk did not need to have yet               those that only nodes with a fault have               OLDER_PRIMARY
@@ -233,6 +234,7 @@ class Losses:
     def _follow_promotions(self) -> None:
         """Once the others have heard of a promotion, a later demotion needs an excuse of its own."""
         for node in list(self._unheard_ms):
+            self._excuse_missed_moves(node)
             if self._is_heard(node):
                 del self._unheard_ms[node]
             elif node.is_ready and not node.is_primary and not node.server.role.is_recovering():
@@ -412,11 +414,28 @@ class Losses:
 
     def _excuse_unheard(self, node: SimulatedNode) -> None:
         time_ms = self._unheard_ms.pop(node)
-        is_forced = self._was_forced(node, time_ms)
-        servers = [*self._system.shard_of(node), *self._system.sentinels] if node in self._system.nodes else []
-        if servers and (is_forced or self._conditions.has_had_fault(servers, time_ms - SETTLED_MS)):
+        if reason := self._reason_of_silence(node, time_ms):
             own = self._select(lambda each: each.worker == node.name and each.acknowledged_s * MS_PER_S >= time_ms)
-            self._grant(Reason.FORCED if is_forced else Reason.UNHEARD, node, own)
+            self._grant(reason, node, own)
+
+    def _excuse_missed_moves(self, node: SimulatedNode) -> None:
+        """An unheard successor and the target of a move both serve its slot, so one of them must lose its writes."""
+        time_ms, end_ms = self._unheard_ms[node], self._world.now_ms + _SAMPLE_MS
+        if not (self._system.shape.shards and node.is_primary and (reason := self._reason_of_silence(node, time_ms))):
+            return
+        moved = sum({1 << move.slot for move in self._moves.all if node.name in move.nodes})
+        for target in (each for each in self._system.nodes if each not in self._system.shard_of(node)):
+            if slots := moved & served(node) & served(target):
+                self._excuses.grant(Excuse(reason, frozenset([node.name, target.name]), slots, time_ms, end_ms))
+
+    def _reason_of_silence(self, node: SimulatedNode, time_ms: float) -> Reason | None:
+        """Return why the others need not have heard of a promotion at some time; None if they must have."""
+        if node not in self._system.nodes:
+            return None
+        if self._was_forced(node, time_ms):
+            return Reason.FORCED
+        servers = [*self._system.shard_of(node), *self._system.sentinels]
+        return Reason.UNHEARD if self._conditions.has_had_fault(servers, time_ms - SETTLED_MS) else None
 
     def _key_moves(self, node: SimulatedNode, known_ms: float) -> list[Move]:
         """Return the moves of which a node's shard may have missed a part, if it knows only what was before a time."""
