@@ -6,8 +6,8 @@ the node, also on those that it may have lost without hearing of it. That is dan
 
     handing over    The target of an atomic move may have claimed some of the slots.
     unconfirmed     A replica may have replaced this primary (confirmation.py).
-    unheard         Sentinels have just promoted this node. Another primary may have slots whose move this node has
-                    missed, and must get the time to say so (confirmation.py).
+    unheard         This node has just got slots without votes, from sentinels or by an atomic move. Another primary
+                    may have slots whose move this node has missed, and must get the time to say so (confirmation.py).
     not named       With synchronous replication, the shard configuration names another primary.
 
 take_epoch() alone changes this node's config epoch. _FORBIDDEN says for each cause which of these cases must not hold,

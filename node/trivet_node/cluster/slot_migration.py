@@ -133,6 +133,9 @@ def check_claim(state: ClusterState, migration: Migration, epoch: int) -> None:
 
 def claim_slots(state: ClusterState, migration: Migration, epoch: int) -> None:
     """Make this node the owner of the slots since `epoch`."""
+    if not state.table.ledger:
+        # The source takes the slots back if no majority knows of this claim, so writes must wait until one does.
+        state.unheard_since_ms = state.now_ms
     state.table.assign(migration.slots, state.myself)
     slot_ledger.add_import(state, migration.name)
     missed_moves.note_import(state, migration.slots, migration.source_id)

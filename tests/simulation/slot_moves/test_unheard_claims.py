@@ -135,7 +135,6 @@ def test_a_replaced_primary_runs_no_write_on_the_slot_that_its_successor_is_abou
     assert replica.claims(SLOT)
 
 
-@pytest.mark.xfail(strict=True, reason="the successor of the source wins the tie, and so takes the slot back")
 def test_the_target_keeps_its_writes_if_the_source_is_replaced_by_force_in_the_epoch_of_the_claim(simulate):
     system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
     # The smaller ID wins the tie.

@@ -71,6 +71,15 @@ def _left_to_predecessor(state: ClusterState) -> int:
     return former.slots if same_shard(former, state.myself) else 0
 
 
+def awaits_predecessor(state: ClusterState) -> bool:
+    """Return whether the replaced primary may yet announce a claim that a source would follow.
+
+    A source waits for its target until that has failed or ended. For as long, the successor needs its staged keys.
+    """
+    former = state.nodes.get(state.predecessor_id)
+    return former is not None and former.is_primary() and former.flags & FAIL == 0 and not former.refuses_connections
+
+
 def has_asked_all(state: ClusterState, slots: int) -> bool:
     """Return whether all other shards have shown their claims since this node began to ask about `slots`.
 

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from trivet_node.clients.client import Client
 from trivet_node.cluster.slots import slot_flags
+from trivet_node.command import CommandError
 from trivet_node.keyspace.slot_migration import count_keys
 from trivet_node.persistence.dump import dump_value
 from trivet_node.replication.history import History
@@ -89,6 +90,21 @@ def keep_slots(server: Server, slots: int) -> None:
         server.drivers.replaced_data.keep_slots(flags)
 
 
+def keep_slots_or_refuse(server: Server, slots: int) -> None:
+    """Do the same before a change that can wait. Raises CommandError while the disk refuses such a file."""
+    if slots != 0 and not _has_refused_slots(server):
+        keep_slots(server, slots)
+    if slots != 0 and _has_refused_slots(server):
+        raise CommandError(
+            f"TRYAGAIN The target cannot set its own keys of this slot aside: {server.replication.set_aside_error}."
+            " Repair or free its disk, or give these keys up with CONFIG SET replica-replaced-files 0".encode()
+        )
+
+
+def _has_refused_slots(server: Server) -> bool:
+    return server.replication.set_aside_error != "" and server.drivers.replaced_data.has_unwritten_slots()
+
+
 def keep_imported(server: Server, client: Client, key: bytes, payload: bytes) -> None:
     """Set the slot of `key` aside if MIGRATE overwrites it. A successor of the source may send an older value again.
 
@@ -102,8 +118,8 @@ def keep_imported(server: Server, client: Client, key: bytes, payload: bytes) ->
     if slot not in state.table.importing or state.table.ledger or state.key_moves.set_aside.get(slot) == move:
         return
     if dump_value(value, server.encoding_limits, server.config.rdbcompression) != payload:
+        keep_slots_or_refuse(server, 1 << slot)
         state.key_moves.set_aside[slot] = move
-        keep_slots(server, 1 << slot)
 
 
 def _has_all_writes(new: History, server: Server) -> bool:

@@ -48,5 +48,5 @@ def _take_abandoned(server: Server, state: ClusterState) -> bool:
     if abandoned_slots.has_asked_all(state, slots | staged):
         if slots:
             abandoned_slots.claim(state, slots)
-        imports.end_followed(server, state)
+        imports.end_followed(server, state, may_wait=abandoned_slots.awaits_predecessor(state))
     return slots | staged != 0

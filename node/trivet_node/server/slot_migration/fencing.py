@@ -165,7 +165,8 @@ def discard(server: Server, state: ClusterState, keys: list[tuple[int, bytes]]) 
     if not state.table.ledger:
         # The source may be a successor that has missed the move of these keys, and their later writes.
         slots = {int(key_slot(key)) for index, key in keys if server.keyspace.database(index).find_raw(key) is not None}
-        replaced_data.keep_slots(server, sum([1 << slot for slot in slots if slot in state.table.importing]))
+        importing = sum([1 << slot for slot in slots if slot in state.table.importing])
+        replaced_data.keep_slots_or_refuse(server, importing)
     server.propagation.rewrite_as([])
     for index, key in keys:
         is_deleted = key_slot(key) in state.table.importing and server.keyspace.database(index).delete_even_expired(key)

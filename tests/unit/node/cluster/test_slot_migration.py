@@ -132,6 +132,7 @@ def test_a_target_that_ends_before_its_claim_leaves_the_keys_to_the_source(bus: 
     assert check_one_owner(bus) is source
     # The target returns with the claim that it has saved. The source has a newer one.
     target.is_up = True
+    bus.announce()
     bus.run(2000)
     assert check_one_owner(bus) is source
 

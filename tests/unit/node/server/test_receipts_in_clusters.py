@@ -87,6 +87,7 @@ def test_receipts_stay_when_their_slot_moves_atomically(bus):
     transfer.finish()
     receipts = [b":%d\r\n" % (count + 1), f"-{MOVED}\r\n".encode(), b":%d\r\n" % (count + 2)]
     assert resume(source, session, 2 * count, 2 * count + 3) == [2 * count + 3, receipts]
+    bus.deliver()
     assert target.run("INCR a") == count + 1
     assert target.first.info("receipts")["receipt_sessions"] == "0"
 

@@ -152,6 +152,7 @@ def test_a_full_cache_makes_room_after_its_claim(bus: Bus) -> None:
     assert int(target.first.info("memory")["mem_slot_imports"]) > 1_000_000
     assert target.run("DBSIZE") == 15
     transfer.finish()
+    bus.run(50)
     assert (source.run("DBSIZE"), target.run("DBSIZE")) == (0, 20)
 
 
@@ -264,6 +265,7 @@ def test_keys_expire_on_the_new_owner_only_after_the_claim(bus: Bus) -> None:
     assert [target.run(command) for command in ("DBSIZE", "KEYS *", "RANDOMKEY")] == [0, [], None]
     assert target.run("SCAN 0") == [b"0", []]
     transfer.finish()
+    bus.deliver()
     assert target.run("PTTL a") == 500
     target.tick(501)
     assert target.run("DBSIZE") == 0
@@ -526,6 +528,7 @@ def test_a_watch_breaks_when_the_slot_of_its_missing_key_leaves(bus: Bus, is_ato
     assert target.run("SET a theirs") == b"OK"
     assert target.run(f"CLUSTER MIGRATESLOTS SLOTSRANGE {SLOT} {SLOT} NODE {source.id}") == b"OK"
     Transfer(target, source).finish()
+    bus.deliver()
     assert watcher.run_all("MULTI\r\nSET a mine\r\nEXEC")[-1] is None
     assert source.run("GET a") == b"theirs"
     assert bystander.run_all("MULTI\r\nSET b mine\r\nEXEC")[-1] == [b"OK"]
