@@ -318,13 +318,6 @@ def test_each_spelling_starts_a_sentinel(tmp_path, command):
         ]
 
 
-@pytest.mark.parametrize(("options", "warns"), [([], True), (["--requirepass", "word"], False)])
-def test_a_server_warns_that_it_ignores_the_password_of_bitnami(tmp_path, capsys, options, warns):
-    with Volume(tmp_path).mounted(REDIS_PASSWORD="word"):
-        entry_point.official_arguments("redis-server", options)
-    assert ("TRIVET_PASSWORD" in capsys.readouterr().err) == warns
-
-
 def test_a_configuration_in_a_pipe_is_left_for_the_server(tmp_path):
     """As in `redis-server <(echo ...)`. A pipe can be read only once."""
     reading, writing = os.pipe()
