@@ -13,7 +13,7 @@ from trivet_deploy.drills.targets.kinds import TARGETS, missing_ability
 PAGE: Final = Path(__file__).parents[1] / "drill-results.md"
 REPORTS: Final = Path(__file__).parents[2] / "build/drills"
 _TARGETS: Final = {
-    "processes": "Trivet",
+    "processes": "Trivet, `--no-sync`",
     "processes with --sync": "Trivet, `--sync`",
     "redis": "redis-server, redis-sentinel",
     "redis-cluster": "Redis Cluster",

@@ -135,6 +135,12 @@ def test_all_containers_become_healthy(cluster: Clone) -> None:
     wait_until(are_healthy, 60.0, "all containers are healthy")
 
 
+def test_the_nodes_keep_acknowledged_writes_by_default(cluster: Clone) -> None:
+    for port in NODE_PORTS:
+        assert b"sync_is_member:1" in call(port, "INFO", "replication")
+        assert call(port, "CONFIG", "GET", "appendfsync") == [b"appendfsync", b"always"]
+
+
 def test_clients_on_this_machine_follow_redirections(cluster: Clone) -> None:
     for number in range(30):
         port = str(NODE_PORTS[number % 6])

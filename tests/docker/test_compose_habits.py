@@ -196,7 +196,6 @@ def test_users_and_settings_last_and_down_leaves_no_volume(project, file):
 @each_file
 def test_a_sentinel_with_a_new_volume_votes_when_up_ends(project, file):
     nodes = project.use_file(file)
-    project.set(TRIVET_REPLICATION_MODE="sync")
     project.run("up --wait")
     project.run("down --timeout 5")
     docker("volume", "rm", f"{PROJECT}_sentinel-3")

@@ -26,15 +26,25 @@ ROOT = Path(__file__).resolve().parents[2]
 )
 def test_no_replicated_write_is_lost(scenario: str) -> None:
     require_docker()
-    command = [sys.executable, "-m", "trivet_deploy.cli", "drill", scenario, "--target", "docker", "--wait"]
+    command = [
+        sys.executable,
+        "-m",
+        "trivet_deploy.cli",
+        "drill",
+        scenario,
+        "--target",
+        "docker",
+        "--no-sync",
+        "--wait",
+    ]
     report = ["--seed", "1", "--report", str(ROOT / f"build/drills/docker-{scenario}")]
     done = subprocess.run([*command, *report], cwd=ROOT, capture_output=True, text=True, check=False, timeout=230)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_one_variable_makes_replication_synchronous(monkeypatch) -> None:
+def test_compose_replicates_synchronously_by_default(monkeypatch) -> None:
     require_docker()
-    monkeypatch.setenv("TRIVET_REPLICATION_MODE", "sync")
+    monkeypatch.delenv("TRIVET_REPLICATION_MODE", raising=False)
     # This back end ignores the settings of the cluster, so `sync` only waits until all nodes are members.
     with LocalCluster(sentinels=3, server=DockerBackend({}), sync=True) as cluster:
         nodes = [server for server in cluster.servers if not server.is_sentinel]

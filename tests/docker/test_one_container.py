@@ -58,6 +58,11 @@ def test_clients_on_this_machine_follow_redirections(container: str, port: int) 
         assert subprocess.run(command, capture_output=True, text=True, check=True, timeout=20).stdout == "OK\n"
 
 
+def test_the_nodes_keep_acknowledged_writes_by_default(container: str, port: int) -> None:
+    assert b"sync_members:2" in call(port, "INFO", "replication")
+    assert call(port, "CONFIG", "GET", "appendfsync") == [b"appendfsync", b"always"]
+
+
 def test_clients_in_other_containers_follow_redirections(container: str, port: int) -> None:
     address = docker("inspect", "--format", "{{.NetworkSettings.IPAddress}}", container)
     script = f"for n in 0 1 2 3 4 5; do redis-cli -c -h {address} -p {port} set inside:$n 1; done"

@@ -19,7 +19,7 @@ CASES = [name for name, each in SCENARIOS.items() if each.is_in_all]
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("scenario", CASES)
 def test_no_replicated_write_is_lost(scenario: str) -> None:
-    command = [sys.executable, "-m", "trivet_deploy.cli", "drill", scenario, "--wait", "--seed", "1"]
+    command = [sys.executable, "-m", "trivet_deploy.cli", "drill", scenario, "--no-sync", "--wait", "--seed", "1"]
     done = subprocess.run(
         [*command, "--report", str(REPORTS / f"processes-{scenario}")],
         capture_output=True,

@@ -41,9 +41,9 @@ def down(site):
 def test_a_second_setting_keeps_the_first(tmp_path):
     [commands] = examples("docs/operation.md", "sh", "Change a setting")
     with Shell(tmp_path) as shell:
-        shell.run(commands.replace("--set append", "--replicas 0 --sentinels 0 --set append"))
+        shell.run(commands.replace("--set timeout", "--replicas 0 --sentinels 0 --set timeout"))
         for port in range(shell.first_port, shell.first_port + 3):
-            assert call(port, "CONFIG", "GET", "appendfsync")[1] == b"always"
+            assert call(port, "CONFIG", "GET", "timeout")[1] == b"300"
             assert call(port, "CONFIG", "GET", "maxclients")[1] == b"500"
 
 

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.long
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
-    with used_site(tmp_path_factory.mktemp("site"), "--primaries", 2, password="sesame") as used:
+    with used_site(tmp_path_factory.mktemp("site"), "--primaries", 2, "--no-sync", password="sesame") as used:
         with used.writes():
             assert "no failover loses" in used.trivet("cluster", "replication", "sync")
         yield used

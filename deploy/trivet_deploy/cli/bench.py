@@ -50,7 +50,7 @@ from trivet_deploy.internal.bench.memory import (
 )
 from trivet_deploy.internal.bench.proxy import bench_proxy
 from trivet_deploy.internal.bench.receipts import bench_receipts
-from trivet_deploy.internal.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
+from trivet_deploy.internal.bench.replication import ASYNC, SYNC, default_cases, measure_replication, replication_cases
 from trivet_deploy.internal.bench.sandbox import bench_sandbox
 from trivet_deploy.internal.bench.servers import (
     Server,
@@ -270,7 +270,8 @@ def _bench_speed(options: Options, programs: list[_Program], console: Console) -
 
 
 def _bench_replication(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
-    cases = [case for case in replication_cases(_QUICK_SCALE if options.quick else 1.0) if options.only in case.name]
+    scale = _QUICK_SCALE if options.quick else 1.0
+    cases = [case for case in (*replication_cases(scale), *default_cases(scale)) if options.only in case.name]
     _require(cases, options.only)
     peers = {program.name: program.command for program in programs[1:]}
     with console.status("synchronous replication"):

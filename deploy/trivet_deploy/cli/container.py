@@ -85,14 +85,12 @@ def _run(command: str, *arguments: str) -> int:
         setthreadtitle("trivet")
         return cli.main([command, *(arguments if _only_informs(arguments) else _SERVERS[command](*arguments))])
     if command == "up":
-        # As in the images of Redis, the published ports decide who gets in: each client comes from outside.
-        options = ("--dir", f"{DATA}/cluster", "--bind", "*", "--set", "protected-mode=no")
-        _execute("trivet", "up", *options, *_shape_options("--no-sync"), *arguments)
+        _execute("trivet", "up", "--dir", f"{DATA}/cluster", "--bind", "*", *_shape_options("--no-sync"), *arguments)
     if command == "faults":
         if not _variable("TRIVET_FAULTS_TOKEN"):
             raise SettingsError("faults needs a token: set TRIVET_FAULTS_TOKEN to a random word")
-        faults = ("--faults", "--faults-bind", "0.0.0.0", "--faults-port", "6999", "--port", "7000")
-        _execute("trivet", "run", *faults, *_shape_options(), *arguments, "--", "sh", "-c", _IDLE)
+        options = ("--faults", "--faults-bind", "0.0.0.0", "--faults-port", "6999", "--port", "7000")
+        _execute("trivet", "run", *options, *_shape_options(), *arguments, "--", "sh", "-c", _IDLE)
     if command == "form":
         _check_further_options()
     from trivet_deploy.cli.group import is_command  # noqa: PLC0415 (servers do without click)
@@ -283,7 +281,8 @@ def _shape_options(*for_async: str) -> list[str]:
     modes = {"": (), "sync": ("--sync",), "async": for_async}
     if (mode := _variable("TRIVET_REPLICATION_MODE")) not in modes:
         raise SettingsError("TRIVET_REPLICATION_MODE is sync or async")
-    options = ["--password", _variable("TRIVET_PASSWORD"), *modes[mode]]
+    # As in the images of Redis, the published ports decide who gets in: each client comes from outside.
+    options = ["--set", "protected-mode=no", "--password", _variable("TRIVET_PASSWORD"), *modes[mode]]
     for line in option_lines(further_options(os.environ)):
         name, _, value = config_line(*words_of(line) or [line]).partition(" ")
         options += ["--set", f"{name}={value}"]

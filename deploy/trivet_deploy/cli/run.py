@@ -11,6 +11,7 @@ from trivet_deploy.cli.server_options import ServerChoice, program_option, serve
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.testing.group_spec import DOWN_AFTER_MS, GroupSpec
 from trivet_deploy.testing.lending import Lender, inherited_variables
+from trivet_wire.addresses import is_loopback
 
 if sys.platform == "win32":
     from trivet_deploy.cli.windows import run_in_foreground
@@ -46,9 +47,16 @@ def run(context: click.Context, /, *, command: tuple[str, ...], faults: FaultOpt
     COMMAND gets the signals of this process, which ends with the exit status of COMMAND.
     """
     with errors_shown():
-        group = ServerChoice.take(options).applied_to(GroupSpec()).group()
+        layout = ServerChoice.take(options).applied_to(GroupSpec())
+        group = layout.group()
         if group.uses_tls and faults.address is not None and faults.address.host != LOOPBACK:
             raise click.UsageError("--tls cannot go with --faults-bind: its certificate is only for this machine")
+        is_allowed = layout.password or layout.settings.get("protected-mode") == "no"
+        if faults.address is not None and not (is_loopback(faults.address.host) or is_allowed):
+            raise click.UsageError(
+                "with --faults-bind, other machines can reach the servers, so they need --password. "
+                "To let everybody read and delete the data instead, add --set protected-mode=no"
+            )
         faults.prepare(group)
         with group, Lender(group, "trivet run") as lender, faults.served(group) as variables:
             status = run_command(command, lender.variables() | variables)

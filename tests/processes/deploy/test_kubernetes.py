@@ -57,6 +57,13 @@ def test_the_further_servers_of_the_overlays_admit_the_same_clients(name: str) -
     assert policy["spec"]["ingress"] == [{"ports": [{"port": port["containerPort"]}], "from": clients}]
 
 
+def test_no_pod_starts_without_the_password() -> None:
+    for kind, name in (("StatefulSet", "trivet"), ("Deployment", "trivet-form"), ("Deployment", "trivet-metrics")):
+        variables = resource(kind, name)["spec"]["template"]["spec"]["containers"][0]["env"]
+        (password,) = [each["valueFrom"] for each in variables if each["name"] == "TRIVET_PASSWORD"]
+        assert password == {"secretKeyRef": {"name": "trivet", "key": "password"}}
+
+
 def test_the_pod_for_restores_has_the_password_of_the_nodes() -> None:
     pod = yaml.safe_load((FOLDER / "tools.yaml").read_text())
     kubernetes_validate.validate(pod, "1.28", strict=True)

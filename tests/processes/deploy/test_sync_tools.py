@@ -80,4 +80,4 @@ def test_recipes_send_wait_only_without_the_mode():
 @pytest.mark.release
 @pytest.mark.parametrize("scenario", ["partition-primary", "random --duration 10 --target no-cluster"])
 def test_a_drill_finds_no_anomaly(scenario):
-    assert "\npassed: " in run("trivet_deploy.cli", "drill", *scenario.split(), "--sync", "--seed", "1")
+    assert "\npassed: " in run("trivet_deploy.cli", "drill", *scenario.split(), "--seed", "1")

@@ -136,6 +136,7 @@ def _servers(python: str, folder: Path) -> Iterator[tuple[list[Server], Server, 
         sync: list[Line] = [
             ("replication-mode", "sync"),
             ("appendonly", "yes"),
+            ("appendfsync", "everysec"),
             ("save", ""),
             ("repl-diskless-sync-delay", 0),
         ]

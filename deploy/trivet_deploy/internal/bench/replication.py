@@ -1,4 +1,7 @@
-"""The cost of synchronous replication. Each primary has one replica, and all have `appendfsync everysec`."""
+"""The cost of synchronous replication. Each primary has one replica.
+
+All have `appendfsync everysec`, except the synchronous nodes in default_cases().
+"""
 
 import tempfile
 from collections.abc import Iterator
@@ -21,6 +24,7 @@ _SET: Final = ("SET", "key:__rand_int__", "x" * 32)
 _GET: Final = ("GET", "key:__rand_int__")
 _SENTINELS: Final = 3
 _CLIENTS: Final = 50
+_DEFAULTS: Final = "SET, appendfsync always"
 
 
 def replication_cases(scale: float) -> list[Case]:
@@ -32,6 +36,14 @@ def replication_cases(scale: float) -> list[Case]:
         Case("SET", _SET, _CLIENTS, 1, few, ""),
         Case("GET", _GET, _CLIENTS, 1, few, ""),
         Case("SET, WAIT", _SET, _CLIENTS, 1, few, "", after=("WAIT", "1", "0")),
+    ]
+
+
+def default_cases(scale: float) -> list[Case]:
+    """Return the cases that compare the defaults of `trivet up` with those of `--no-sync`."""
+    return [
+        Case(_DEFAULTS, _SET, _CLIENTS, 16, int(200_000 * scale), ""),
+        Case(_DEFAULTS, _SET, _CLIENTS, 1, int(20_000 * scale), ""),
     ]
 
 
@@ -48,6 +60,10 @@ def measure_replication(cases: list[Case], python: str, peers: dict[str, list[st
             measure(attrs.evolve(cases[0], words=_SET, pipeline=16, after=None), server, 0)
         for round_number in range(rounds):
             for case in cases:
+                for node in filter(None, (sync, sync.replica)):
+                    node.call(
+                        "CONFIG", "SET", "appendfsync", "always" if case.name.startswith(_DEFAULTS) else "everysec"
+                    )
                 runs = [(case, sync), (case, plain)]
                 if case.after:
                     runs = [(attrs.evolve(case, after=()), sync), *[(case, peer) for peer in others]]

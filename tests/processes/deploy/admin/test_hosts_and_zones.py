@@ -162,7 +162,11 @@ def test_form_goes_on_if_the_common_name_has_no_address(tmp_path: Path, monkeypa
         said: list[str] = []
         layout = Roster((Member("only", Address(HOST, node.port)),), ())
         trio.run(Upkeep(layout, Address("nodes", 6379), False, said.append).run_once, 30)
-    assert said[0].startswith("a cluster of 1 nodes, 1 of them primaries, is ready; added nodes were not checked")
+    assert (
+        said[0]
+        .splitlines()[-1]
+        .startswith("a cluster of 1 nodes, 1 of them primaries, is ready; added nodes were not checked")
+    )
 
 
 def resolve_only_loopback(resolve, host: str, *arguments, **options):

@@ -23,7 +23,7 @@ def run_demo(*options):
 
 @pytest.mark.release
 def test_the_demo_heals_and_says_so() -> None:
-    done = run_demo()
+    done = run_demo("--no-sync")
     assert "HEALED: all 16384 slots serve again" in done.stdout
     healed = re.search(r"first successful write on that shard +(\d+\.\d+) s", done.stdout)
     assert healed is not None
@@ -37,8 +37,8 @@ def test_the_demo_heals_and_says_so() -> None:
 
 
 @pytest.mark.release
-def test_with_sync_no_operation_fails_and_the_count_is_exact() -> None:
-    done = run_demo("--sync")
+def test_by_default_no_operation_fails_and_the_count_is_exact() -> None:
+    done = run_demo()
     assert "+switch-master" in done.stdout
     assert re.search(r"operations that failed +0\n", done.stdout), done.stdout
     assert re.search(r"increments that the counters show +(\d{3,}) of \1\n", done.stdout), done.stdout

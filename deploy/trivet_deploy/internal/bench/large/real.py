@@ -39,7 +39,19 @@ def measure_real(nodes: int, python: str, idle_s: float, *, interpreted: bool) -
     with tempfile.TemporaryDirectory(prefix="trivet-bench-") as name:
         folder = Path(name) / "cluster"
         shape = ["--primaries", str(nodes // 2), "--sentinels", str(SENTINELS)]
-        command = [python, "-m", "trivet_deploy.cli", "up", *shape, "--port", "0", "--dir", str(folder), "--detach"]
+        command = [
+            python,
+            "-m",
+            "trivet_deploy.cli",
+            "up",
+            "--no-sync",
+            *shape,
+            "--port",
+            "0",
+            "--dir",
+            str(folder),
+            "--detach",
+        ]
         try:
             started_s = time.monotonic()
             status = subprocess.run(command, stdout=subprocess.DEVNULL, check=False).returncode
