@@ -9,8 +9,9 @@ it is promoted, and the target would delete acknowledged writes. The rules:
                 A slot that moves key by key follows the claim of its target when it is empty.
     offer       Slots are in the ledger as offered before a target may claim them. Every primary of the source holds
                 their requests until the target's primary has told the outcome, in a reply that its members have stored.
-    agree       A node that was promoted or restarted without a ledger may claim slots that have moved away. The other
-                primaries confirm its claim before it begins one: two ledgers would keep a slot against each other.
+    agree       A node without a ledger may claim slots that have moved away. So it begins one only when all other
+                primaries have just confirmed its claim, and waits for failed ones: two ledgers would keep a slot
+                against each other.
 
 The text of a ledger has no blanks: `shard/slots/migrating/importing/offers/imports`.
 """
@@ -19,7 +20,7 @@ from functools import lru_cache
 from typing import Final, final
 
 from trivet_node.cluster.epochs import EpochCause, greatest_epoch, take_epoch
-from trivet_node.cluster.nodes import FAIL, NEVER, ClusterNode, same_shard
+from trivet_node.cluster.nodes import FAIL, NEVER, NO_ADDRESS, ClusterNode, same_shard
 from trivet_node.cluster.slots import format_slots, parse_slots, slots_by_node, slots_in
 from trivet_node.cluster.state import ANNOUNCE, SAVE, SAVE_DURABLY, ClusterState
 
@@ -141,15 +142,15 @@ def defend(state: ClusterState) -> bool:
 def missing_agreements(state: ClusterState) -> list[ClusterNode]:
     """Return the primaries of other shards that must confirm the claim of this node before it begins a ledger."""
     myself = state.myself
-    may_have_missed_moves = state.promoted_ms != NEVER or state.restored
-    if state.table.ledger or state.follows_record or not myself.is_voter() or not may_have_missed_moves:
+    if state.table.ledger or state.follows_record or not myself.is_voter():
         return []
-    since_ms = max(state.promoted_ms, state.started_ms)
+    since_ms = max(state.promoted_ms, state.started_ms, state.now_ms - state.options.node_timeout_ms // 2)
     return [
         node
-        for node in state.voters()
-        if not same_shard(node, myself) and node.flags & FAIL == 0 and node.claim_confirmed_ms < since_ms
-        if present_primary(state, node.id) is node
+        for node in state.other_nodes()
+        if node.is_primary() and not same_shard(node, myself) and node.claim_confirmed_ms < since_ms
+        # A node without slots may have claimed its first ones. But a lost one that nobody has removed must not block.
+        if (node.slots or node.flags & (FAIL | NO_ADDRESS) == 0) and present_primary(state, node.id) is node
     ]
 
 

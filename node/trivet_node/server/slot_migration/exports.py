@@ -85,7 +85,9 @@ def next_request(server: Server, export: Export) -> bytes:
     )
     # A replica may have newer data, which it would delete if the slots left now.
     may_lack_writes = server.cluster is not None and server.cluster.state.must_keep_replicas()
-    may_pause = not may_lack_writes and not server.debug.prevents_slot_pause
+    # A crash would lose the offer. If the mode has begun by then, the first ledger would keep the moved slots.
+    begins_mode = not server.held_replies.is_on and server.synchronous.in_sync.proposal is not None
+    may_pause = not (may_lack_writes or begins_mode or server.debug.prevents_slot_pause)
     request = export.next_request(server.monotonic_ms, may_pause)
     _apply_changes(server)
     if export.state == REPLICATING:

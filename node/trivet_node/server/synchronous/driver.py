@@ -22,7 +22,7 @@ from trivet_node.replication.role import Cause
 from trivet_node.server import cluster
 from trivet_node.server.connections.pause import PausedWait
 from trivet_node.server.execution import receipts
-from trivet_node.server.failover import failover, roles
+from trivet_node.server.failover import failover, recovery, roles
 from trivet_node.server.persistence import aof
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
@@ -236,6 +236,9 @@ def _change_primary(server: Server, configuration: Record) -> None:
 
 
 def _take_role(server: Server, leads: bool, has_members: bool) -> None:
+    if leads and recovery.is_under_way(server):
+        # This primary has restarted without knowing of the configuration. It must not copy a replica any more.
+        recovery.end(server)
     if server.cluster is not None:
         view = server.cluster.state
         has_switched = has_members != view.follows_record

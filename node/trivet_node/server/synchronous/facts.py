@@ -45,7 +45,9 @@ def _obstacle(server: Server) -> str:
     if server.aof.state != ON:
         return "the append-only file is not complete yet"
     if server.cluster is not None and (missing := missing_agreements(server.cluster.state)):
-        return f"node {missing[0].id} has not confirmed the slots of this primary"
+        return f"{host_and_port(missing[0].host, missing[0].port)} has not confirmed the slots of this primary"
+    if server.cluster is not None and server.cluster.state.table.offers and not server.cluster.state.table.ledger:
+        return "a slot move is about to end"
     return "a replica may have newer data" if _awaits_replicas(server) else ""
 
 

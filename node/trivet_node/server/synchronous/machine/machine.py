@@ -119,12 +119,12 @@ class SyncMachine:
 
     def is_shard_synchronous(self) -> bool:
         """Return the mode for a node that names none. A shard that never had a configuration follows its cluster."""
-        decided = self.voting.decided()
-        if decided is not None:
-            return bool(decided.members)
-        # A proposal cannot be withdrawn, so the loss of the sentinels must not end the wait for it.
-        is_asked = any(one.is_cluster_synchronous and one.is_to_primary for one in self.voting.reports())
-        return is_asked or self.in_sync.proposal is not None
+        decided, reports = self.voting.decided(), self.voting.reports()
+        # A proposal cannot be withdrawn. If it wins later, the shard returns to the data of the node that it names.
+        accepted = [one.vote.accepted for one in reports if one.vote.decided == decided]
+        if any(one is not None and one.members for one in (decided, self.in_sync.proposal, *accepted)):
+            return True
+        return decided is None and any(one.is_cluster_synchronous and one.is_to_primary for one in reports)
 
     def observe(self, node: NodeFacts) -> None:
         self._node = node
