@@ -169,7 +169,7 @@ def test_a_cut_off_command_is_removed(tmp_path: Path) -> None:
         node.start()
         assert node.call("GET", "a") == b"1"
         assert f"at offset {len(complete)}" in node.log()
-        node.stop()
+        node.kill()
         assert path.read_bytes() == complete
         path.write_bytes(complete[:-1])
         node.command += ["--aof-load-truncated", "no"]
@@ -183,7 +183,7 @@ def test_a_cut_off_command_is_removed(tmp_path: Path) -> None:
     [
         (b"$1\r\na", b"?1\r\na", "Bad file format reading the append only file"),
         (b"$1\r\na", b"$999\r\na", "Bad file format reading the append only file"),
-        (b"SET", b"SAT", "Unknown command 'SAT' reading the append only file"),
+        (b"SET", b"SAT", "the write at offset 0 has a wrong checksum"),
     ],
 )
 def test_a_damaged_file_stops_the_start_and_is_not_changed(tmp_path: Path, old: bytes, new: bytes, reason: str) -> None:

@@ -103,6 +103,18 @@ def test_a_member_takes_over_from_a_primary_whose_files_are_an_old_copy(shard, t
     shard.write(replica)
 
 
+def test_a_replica_whose_folder_is_overwritten_by_an_old_copy_waits_for_its_primary(shard, tmp_path):
+    primary, replica = shard.settle()
+    shutil.copytree(replica.folder, tmp_path / "copy")
+    shard.write(primary)
+    shard.kill(primary, replica)
+    shutil.copytree(tmp_path / "copy", replica.folder, dirs_exist_ok=True)
+    shard.group.restart(replica.address.port)
+    expect(replica, sync_state="waiting", sync_is_member="0")
+    shard.group.restart(primary.address.port)
+    shard.write(primary)
+
+
 def test_a_shard_serves_without_sentinels_and_survives_a_restart_of_everything(shard):
     primary, _ = shard.settle()
     data_ids = [info(node)["sync_data_id"] for node in shard.nodes]

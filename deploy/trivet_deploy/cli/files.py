@@ -19,7 +19,7 @@ from trivet_deploy.tables import Terminal, echo, key_text, print_table, printabl
 from trivet_node.config.settings import Config
 from trivet_node.engine import Engine
 from trivet_node.keyspace.keyspace import Keyspace
-from trivet_node.persistence.aof_manifest import Manifest, ManifestError, decode_manifest
+from trivet_node.persistence.aof_manifest import DAMAGED, EDITED, REPAIRED, Manifest, ManifestError, decode_manifest
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import RdbReader
 from trivet_node.server.drivers import Drivers, Log
@@ -79,6 +79,7 @@ def rdb(*, file: Path, count: int, separator: str, as_json: bool) -> None:
 @click.option("--history", is_flag=True, help="Show how far back one can go, the flushes, and bursts of deletes.")
 @click.option("--key", help="With --history: show each change of this key instead.")
 @click.option("--repair", is_flag=True, help="Copy the files to FOLDER.damaged-N, and cut them off at the damage.")
+@click.option("--accept-edit", is_flag=True, help="Declare an edit or an older copy: the shard takes these data.")
 @_options
 def aof(
     *,
@@ -86,21 +87,25 @@ def aof(
     history: bool,
     key: str | None,
     repair: bool,
+    accept_edit: bool,
     count: int,
     separator: str,
     as_json: bool,
 ) -> None:
     """Check or repair an append-only file, and show its largest keys or its history.
 
-    FOLDER is the folder `appendonlydir`. Only --repair changes its files, and their node must not run then. The command
-    needs as much memory as a node with these data. The exit status is 1 if the files remain damaged, or if the last
-    command is incomplete.
+    FOLDER is the folder `appendonlydir`. Only --repair and --accept-edit change its files, and their node must not run
+    then. The command needs as much memory as a node with these data. The exit status is 1 if the files remain damaged,
+    or if the last command is incomplete.
+
+    A node takes files that are not as it has written them for damaged or outdated. After you have edited the files of a
+    primary, or put an older copy back, use --accept-edit. Its replicas then set their data aside, and copy these.
 
     With --history, give the directories of all nodes, which may run, or a directory above them. The default is that of
     the cluster of `trivet up`. The exit status is 1 if `trivet restore --until` can restore no moment.
     """
-    if history and repair:
-        raise click.UsageError("give either --history or --repair")
+    if history + repair + accept_edit > 1:
+        raise click.UsageError("give either --history or --repair or --accept-edit")
     if history:
         show_history(folders or [local_directory()], None if key is None else os.fsencode(key), as_json=as_json)
         return
@@ -112,10 +117,11 @@ def aof(
     folder = folders[0].resolve()
     manifest = _manifest_in(folder)
     host = SystemHost()
-    if repair and host.disk.claim_shared(folder / f"{manifest.name}{_SUFFIX}"):
+    mode = Repair.ACCEPT_EDIT if accept_edit else Repair.COMMANDS if repair else Repair.NONE
+    if mode is not Repair.NONE and host.disk.claim_shared(folder / f"{manifest.name}{_SUFFIX}"):
         raise click.ClickException(f"a node uses {folder}: stop it first, or let it write new files with BGREWRITEAOF")
     size = sum((folder / each.name).stat().st_size for each in manifest.files() if (folder / each.name).exists())
-    _show(summary, _read_aof(host, folder, manifest, summary, repair), size, as_json)
+    _show(summary, _read_aof(host, folder, manifest, summary, mode), size, as_json)
 
 
 def _read_snapshot(path: Path, summary: Summary) -> Steps:
@@ -143,25 +149,26 @@ def _manifest_in(folder: Path) -> Manifest:
         raise click.ClickException(f"{found[0]}: {error}") from None
 
 
-def _read_aof(host: SystemHost, folder: Path, manifest: Manifest, summary: Summary, repair: bool) -> Steps:
+def _read_aof(host: SystemHost, folder: Path, manifest: Manifest, summary: Summary, mode: Repair) -> Steps:
     """Run all commands of an append-only file, and summarize the keys at its end. Raises AofError."""
     # With aof-load-truncated, an incomplete command would be removed from the file.
-    config = Config(aof_load_truncated=False, databases=_DATABASES)
+    config = Config(aof_load_truncated=mode is Repair.ACCEPT_EDIT, databases=_DATABASES)
     now_ms = int(time.time() * MS_PER_S)
     server = Server(config, Drivers(_QuietLog()), random.Random(), os.urandom(20).hex(), now_ms)
     # The engine knows the commands.
     Engine(server)
-    loading = FileLoading(host, server, folder, manifest, Repair.COMMANDS if repair else Repair.NONE)
+    loading = FileLoading(host, server, folder, manifest, mode)
     for _ in loading.steps(_KEYS_PER_STEP):
         yield server.snapshots.loaded_bytes
-    if loading.originals is not None and loading.edit:
-        # The keyspace can have writes that the repair has removed.
-        yield from _read_aof(host, folder, _manifest_in(folder), summary, repair=False)
-        return
-    if repair and loading.originals is None:
+    if mode is Repair.ACCEPT_EDIT:
+        loading.declare_edit()
+    elif mode is Repair.COMMANDS and loading.manifest.change == DAMAGED:
+        loading.note_change(REPAIRED)
+        echo("the node has cut off the damage before. It now starts without the data of a replica", err=True)
+    elif mode is Repair.COMMANDS and loading.originals is None:
         echo("the files need no repair", err=True)
-    if loading.edit:
-        echo(f"the append-only file was edited: {loading.edit}. Its node will need a full synchronization", err=True)
+    if loading.manifest.change == EDITED:
+        echo("the edit is accepted. If their node is a primary, its replicas will copy these data", err=True)
     summary.take(server.keyspace)
 
 

@@ -23,6 +23,7 @@ fail before anyone has heard of it, and would win against its successor when it 
 
 A primary that restarts may have loaded older data than a replica has, for example after a power failure. It still asks
 for confirmation. But then it hands its slots over to that replica (manual_failover.py) instead of serving them.
+If it has cut off damage of its files, it knows that it lacks writes, and waits for a replica however long that takes.
 
 A replica that sentinels promote has no votes, and may be cut off from the other nodes. They could then outdate its
 claim, or own a slot whose move it has missed. So it runs no writes until a majority of the voters has answered a PING.
@@ -113,9 +114,10 @@ def _check_answers(state: ClusterState) -> None:
     silent = _silent_replicas(state)
     valid_from_ms = _valid_from_ms(state, silent)
     is_confirmed = _is_confirmed(state, silent, valid_from_ms) and _newest_replica(state) is None
+    is_confirmed = is_confirmed and not (state.has_damaged_files and not _copies(state))
     if not state.myself.is_voter() or (is_confirmed and not successors.awaits_successor(state)):
         state.unconfirmed_since_ms = NEVER
-        state.has_lost_data = False
+        state.has_lost_data = state.has_damaged_files = False
         if any(replica.claim_confirmed_ms < valid_from_ms for replica in _replicas(state)):
             state.renews_claim = True
     elif state.now_ms >= state.claim_request_at_ms:
@@ -151,15 +153,22 @@ def _newest_replica(state: ClusterState) -> ClusterNode | None:
     if not state.loaded_history_id or state.follows_record:
         return None
     newest: ClusterNode | None = None
-    for replica in state.replicas_of(state.myself):
-        has_answered = replica.claim_confirmed_ms >= state.unconfirmed_since_ms
-        # A replica that has restarted, too, has not synchronized since. But its data can be the continuation.
-        has_same_history = replica.is_synced or replica.continues(state.loaded_history_id, state.loaded_offset)
-        is_newer = (has_same_history or state.has_lost_data) and replica.offset > state.myself.offset
-        can_take_over = is_newer and replica.flags & FAIL == 0
-        if has_answered and can_take_over and (newest is None or replica.has_more_data(newest)):
+    for replica in _copies(state):
+        if replica.offset > state.myself.offset and (newest is None or replica.has_more_data(newest)):
             newest = replica
     return newest
+
+
+def _copies(state: ClusterState) -> list[ClusterNode]:
+    """Return the working replicas that have answered, and have at least the data that this node has loaded."""
+    found = []
+    for replica in state.replicas_of(state.myself):
+        has_answered = replica.claim_confirmed_ms >= state.unconfirmed_since_ms and replica.flags & FAIL == 0
+        # A replica that has restarted, too, has not synchronized since. But its data can be the continuation.
+        has_same_history = replica.is_synced or replica.continues(state.loaded_history_id, state.loaded_offset)
+        if has_answered and (has_same_history or state.has_lost_data) and replica.offset >= state.myself.offset:
+            found.append(replica)
+    return found
 
 
 def awaits_other_replica(state: ClusterState, replica: ClusterNode) -> bool:

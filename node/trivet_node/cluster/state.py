@@ -193,6 +193,8 @@ class ClusterState:
         self.loaded_offset: int = 0
         # This primary has restarted without any data, and has not served since. Any replica's data are better.
         self.has_lost_data: bool = False
+        # Replication.is_damaged at the start, until the claim is confirmed.
+        self.has_damaged_files: bool = False
         self.in_minority: bool = False
         # Since when this primary's claim on its slots needs confirmation; NEVER if it needs none (confirmation.py).
         self.unconfirmed_since_ms: int = NEVER

@@ -5,7 +5,7 @@
 
 Files of type h are no longer needed, and about to be deleted. (Redis 7.0: aof.c, "AOF Manifest file implementation".)
 
-Two comments, which Redis ignores, tell the next start about the files: `# ended` and `# repaired`.
+Comments, which Redis ignores, tell the next start about the files: `# ended`, and one of the changes below.
 """
 
 import re
@@ -22,7 +22,13 @@ _LINE_MAX: Final = 1024
 _WORDS_MIN: Final = 6
 _NUMBER: Final = re.compile(rb"[+-]?[0-9]+")
 _ENDING: Final = re.compile(rb"# ended (\S+) ([0-9]{1,19}) ([0-9a-f]{8})\n")
-_REPAIRED: Final = b"# repaired\n"
+
+# What has happened to the files since a node has last started with them. A repair has cut off their end:
+REPAIRED: Final = b"# repaired\n"
+# A primary has cut off their end by itself. This stays until it has the data of a replica:
+DAMAGED: Final = b"# damaged\n"
+# An operator has declared that the shard shall have these data:
+EDITED: Final = b"# edited\n"
 
 
 class ManifestError(Exception):
@@ -61,8 +67,8 @@ class Manifest:
         self.history: list[AofFile] = []
         # A copy has no ending, because it is made for other files.
         self.ending: Ending | None = None
-        # A repair has cut off the end, and no node has started with the files since.
-        self.is_repaired: bool = False
+        # REPAIRED, DAMAGED, EDITED or empty.
+        self.change: bytes = b""
         self._base_number: int = 0
         self._increment_number: int = 0
         # The highest number of a base in the earlier generations.
@@ -74,7 +80,7 @@ class Manifest:
         other.base = self.base
         other.increments = list(self.increments)
         other.history = list(self.history)
-        other.is_repaired = self.is_repaired
+        other.change = self.change
         other._base_number = self._base_number
         other._increment_number = self._increment_number
         other._taken_base_number = self._taken_base_number
@@ -124,7 +130,7 @@ class Manifest:
     def encode(self) -> bytes:
         base = [self.base] if self.base is not None else []
         comments = b"" if self.ending is None else b"# ended %s %d %08x\n" % self.ending
-        comments += _REPAIRED * self.is_repaired
+        comments += self.change
         return comments + b"".join([file.encode() for file in [*base, *self.history, *self.increments]])
 
     def add(self, file: AofFile) -> None:
@@ -152,7 +158,8 @@ def decode_manifest(name: str, data: bytes) -> Manifest:
         raise ManifestError("Found an empty AOF manifest")
     for number, line in enumerate(data.splitlines(keepends=True), start=1):
         if line.startswith(b"#"):
-            manifest.is_repaired = manifest.is_repaired or line == _REPAIRED
+            if line in (REPAIRED, DAMAGED, EDITED):
+                manifest.change = line
             if found := _ENDING.fullmatch(line):
                 manifest.ending = Ending(found[1], int(found[2]), int(found[3], 16))
             continue

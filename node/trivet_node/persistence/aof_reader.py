@@ -10,11 +10,9 @@ from typing import Final, final
 from trivet_node.persistence.aof_marks import MARK_PREFIXES, MarkDecoder
 from trivet_node.persistence.aux_fields import (
     NO_POINT,
-    is_final_annotation,
     is_history_annotation,
     is_offset_annotation,
     joined_annotation,
-    leads_to,
 )
 from trivet_node.values.strings import parse_integer
 from trivet_wire.requests import ANY_BULK_LEN, ProtocolError, RequestParser
@@ -58,16 +56,16 @@ class AofReader:
         self.has_receipts: bool = False
         # The size of the last command.
         self.command_bytes: int = 0
-        # The texts after the last CHECKSUM_MARK and EARLIER_FILES_MARK, and the offset of the former.
+        # The texts after the last CHECKSUM_MARK and EARLIER_FILES_MARK.
         self.checksum: bytes = b""
         self.earlier_files: bytes = b""
-        self.checked_bytes: int = 0
+        # Whether NO_POINT follows the last checksum. Up to release 0.10, nodes accepted edits in this way.
+        self.is_checksum_withdrawn: bool = False
         # The times of aof_marks.py, and the offset of the last mark.
         self.times: MarkDecoder = MarkDecoder()
         self.marked_bytes: int = 0
         # If the caller sets a list, next() appends each mark that it passes, with the offset of its last line.
         self.marks: list[tuple[int, object]] | None = None
-        self._has_offset_gap: bool = False
         # The bytes that the parser has got last, and their offset.
         self._piece: bytes = head
         self._piece_offset: int = offset
@@ -111,18 +109,11 @@ class AofReader:
                 return arguments
             self._note_annotation(arguments, begin)
 
-    def has_wrong_offsets(self) -> bool:
-        """Return whether the offsets show an edit after a primary's shutdown, in a file without checksums.
-
-        After a crash, replicas may have newer data, and this evidence is too weak to give those up.
-        """
-        return self._has_offset_gap and not self.checksum and is_final_annotation(self.point)
-
     def _note_annotation(self, words: list[bytes], begin: int) -> None:
         mark = words[0]
         if mark.startswith(CHECKSUM_MARK):
             self.checksum = mark.removeprefix(CHECKSUM_MARK)
-            self.checked_bytes = begin
+            self.is_checksum_withdrawn = False
         elif is_history_annotation(mark):
             self._note_point(b" ".join(words))
         elif mark.startswith(MARK_PREFIXES):
@@ -142,10 +133,9 @@ class AofReader:
     def _note_point(self, line: bytes) -> None:
         point = joined_annotation(self._history, line)
         if not is_offset_annotation(line):
-            if not self.checksum and not leads_to(self.point, self.bytes_since_point, line):
-                self._has_offset_gap = True
             self._history = point
             self.has_receipts = False
         self.point = point
-        self.has_had_point = self.has_had_point or line != NO_POINT.rstrip()
+        self.is_checksum_withdrawn = line == NO_POINT.rstrip()
+        self.has_had_point = self.has_had_point or not self.is_checksum_withdrawn
         self.bytes_since_point = 0

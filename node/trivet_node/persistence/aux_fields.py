@@ -28,9 +28,6 @@ _SOURCE_MAX: Final = 262
 # Redis reads annotations of up to 1024 bytes.
 _ANNOTATED_IDS_MAX: Final = 8
 _LATER_OFFSET: Final = b"#repl-offset="
-# The commands that are in a primary's stream, but not in its file. A line with the new offset follows each.
-_PING_BYTES: Final = 14
-_GETACK_BYTES: Final = 37
 # Ends the validity of an earlier line of history_annotation() in an append-only file.
 NO_POINT: Final = b"#repl-id=\r\n"
 
@@ -39,14 +36,12 @@ NO_POINT: Final = b"#repl-id=\r\n"
 class HistoryPoint:
     """A replication ID and offset, with the database that the stream had selected there."""
 
-    def __init__(self, replication_id: bytes, offset: int, database: int, is_final: bool = False) -> None:
+    def __init__(self, replication_id: bytes, offset: int, database: int) -> None:
         self.replication_id: bytes = replication_id
         self.offset: int = offset
         self.database: int = database
         # See History.last_write.
         self.last_write: int = offset
-        # The node has ended cleanly at this point, so no replica has newer data.
-        self.is_final: bool = is_final
         # See History.earlier_ids().
         self.earlier_ids: list[tuple[bytes, int]] = []
         # The data has further writes, whose offset is unknown: a crash has torn the last write of a replica's file.
@@ -177,8 +172,8 @@ def annotated_point(annotation: bytes, command_bytes: int, database: int, idle_b
     if point is None:
         return None
     if command_bytes == 0:
-        point.is_final = fields.get(_IS_FINAL) == b"1"
-    elif _CONTINUES in fields:
+        return point
+    if _CONTINUES in fields:
         point.offset += command_bytes
         if idle_bytes < command_bytes:
             point.last_write = point.offset - idle_bytes
@@ -186,22 +181,6 @@ def annotated_point(annotation: bytes, command_bytes: int, database: int, idle_b
     else:
         point.has_more = True
     return point
-
-
-def leads_to(annotation: bytes, command_bytes: int, later: bytes) -> bool:
-    """Return False if this many bytes of commands cannot lie between these two lines of a primary's file."""
-    first = _annotated_fields(annotation)
-    if _CONTINUES not in first:
-        return True
-    begin, end = history_point(first), history_point(_annotated_fields(later))
-    if begin is None or end is None or begin.replication_id != end.replication_id:
-        return True
-    missing = end.offset - begin.offset - command_bytes
-    return missing in (0, _PING_BYTES, _GETACK_BYTES)
-
-
-def is_final_annotation(line: bytes) -> bool:
-    return _IS_FINAL in _annotated_fields(line)
 
 
 def history_point(aux_fields: dict[bytes, bytes]) -> HistoryPoint | None:

@@ -56,6 +56,8 @@ class Recovery:
         # If the loaded data has writes beyond its last known point: the ID and the offset of that point.
         self.torn_id: bytes = b""
         self.torn_offset: int = 0
+        # Replication.is_damaged, until a replica has shown or sent data that reach at least as far as the loaded ones.
+        self.awaits_copy: bool = False
         # How long this node has waited for replicas, up to the monotonic time `counted_at_ms`.
         self.waited_ms: int = 0
         self.counted_at_ms: int = 0

@@ -68,6 +68,8 @@ class Replication:
         self.has_newer_replica: bool = False
         # Until the next synchronization: someone had replaced the loaded snapshot. See shell/backups.py.
         self.has_loaded_backup: bool = False
+        # This node has cut off damage of its files as an asynchronous primary. It serves only with a replica's data.
+        self.is_damaged: bool = False
         # Why data could not be set aside; empty if they could.
         self.set_aside_error: str = ""
         # Whether the data set is exactly at the offset of `history`, as a partial synchronization requires.

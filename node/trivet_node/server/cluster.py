@@ -314,9 +314,13 @@ def finish_loading(server: Server) -> None:
     """End slot migrations that were under way before a restart. Then do what had to wait for the data."""
     machine = server.cluster
     if machine is not None:
-        history_id = server.replication.history.resume_id().decode()
+        history = server.replication.history
+        # After several restarts without writes, the data has several IDs. A replica may know only the first.
+        same_data = [name for name, end in history.earlier_ids() if end == history.offset + 1]
+        history_id = (same_data[0] if same_data else history.resume_id()).decode()
         machine.state.loaded_history_id = history_id if _has_loaded_offset(server) else ""
-        machine.state.loaded_offset = server.replication.history.offset
+        machine.state.loaded_offset = history.offset
+        machine.state.has_damaged_files = server.replication.is_damaged
         machine.state.has_lost_data = machine.state.restored and server.replication.empty_start is not None
     if machine is not None and server.role.is_primary:
         imports.end_followed(server, machine.state)

@@ -252,6 +252,10 @@ class AofControl:
         """
         raise NotImplementedError
 
+    def forget_damage(self) -> None:
+        """Record that the files no longer lack the writes that a repair has cut off. Raises OSError."""
+        raise NotImplementedError
+
     def delete_history(self) -> None:
         """Delete the files that a rewrite has replaced."""
         raise NotImplementedError
@@ -340,6 +344,14 @@ class InSyncControl:
 
     def files_id(self) -> str:
         """Return a text that changes when a copy replaces the directory of the append-only file."""
+        raise NotImplementedError
+
+    def stamp(self, previous: str, *, is_final: bool) -> str:
+        """Return the text for has_stamp() in the next state file. `is_final`: the node ends. Raises OSError."""
+        raise NotImplementedError
+
+    def has_stamp(self, stamp: str) -> bool:
+        """Return False if someone may have copied files into that directory since stamp(). Raises OSError."""
         raise NotImplementedError
 
 

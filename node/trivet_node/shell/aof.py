@@ -16,7 +16,7 @@ from typing import BinaryIO, Final
 
 from trivet_node.persistence.aof import ON, WAITS_FOR_BASE, time_annotation
 from trivet_node.persistence.aof_history import LoadedTimes
-from trivet_node.persistence.aof_manifest import Manifest, ManifestError, decode_manifest
+from trivet_node.persistence.aof_manifest import DAMAGED, EDITED, Manifest, ManifestError, decode_manifest
 from trivet_node.persistence.aof_writer import AofWriter
 from trivet_node.persistence.aux_fields import HistoryPoint
 from trivet_node.server.drivers import AofControl
@@ -24,6 +24,7 @@ from trivet_node.server.persistence import aof
 from trivet_node.server.persistence.aof_loading import AofError
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import Server
+from trivet_node.server.synchronous import state_file
 from trivet_node.shell.aof_checksums import Checksums, file_checksum, snapshot_checksum
 from trivet_node.shell.aof_history import HistoryFiles
 from trivet_node.shell.aof_loading import FileLoading, Repair
@@ -55,7 +56,7 @@ class AofFiles(AofControl):
         self._saver = saver
         # The point of the replication history at which the files end, or None.
         self.history_point: HistoryPoint | None = None
-        # Whether someone had edited the loaded files, and whether a repair had cut them.
+        # Whether an operator has declared an edit of the loaded files, and whether a repair had cut them.
         self.was_edited = False
         self.was_repaired = False
         # See FileLoading. An operator's edit ends that.
@@ -98,35 +99,41 @@ class AofFiles(AofControl):
         delay = self._server.config.key_load_delay
         count = _SLOW_COUNT_PER_STEP if delay else _COUNT_PER_STEP
         server = self._server
-        repair = Repair.ALL if server.role.is_replica and server.config.aof_load_truncated else Repair.NONE
-        loading = FileLoading(self._host, server, self._directory, self._manifest, repair)
+        loading = FileLoading(self._host, server, self._directory, self._manifest, self._permitted_repair())
         for _ in loading.steps(count):
             if delay:
                 await self._host.sleep(delay_s(delay, count))
             else:
                 await self._host.sleep(0)
         self._manifest, self._checksums, self.history_point = loading.manifest, loading.checksums, loading.point
-        self.was_edited, self.was_repaired = bool(loading.edit), loading.manifest.is_repaired
+        change = loading.manifest.change
+        self.was_edited, self.was_repaired = change == EDITED, change not in (EDITED, b"")
+        server.replication.is_damaged = change == DAMAGED
         self.continues_empty_start = loading.continues_empty_start and not self.was_edited
         self._loaded_times = loading.times
         loading.times.is_changed |= self.was_edited or self.was_repaired
-        if loading.edit:
+        if self.was_edited:
             result = "This replica copies its primary" if server.role.is_replica else "Replicas copy these data"
-            server.log.warning(
-                f"The append-only file was edited: {loading.edit}. So its offset does not count. {result} anew."
-            )
+            server.log.warning(f"The append-only file was edited, so its offset does not count. {result} anew.")
         return True
+
+    def _permitted_repair(self) -> Repair:
+        """A node cuts off damage by itself only if another node can have the rest."""
+        server, cluster = self._server, self._server.cluster
+        if not server.config.aof_load_truncated:
+            return Repair.NONE
+        members = state_file.saved_members(server)
+        if server.role.is_replica or members > 1:
+            return Repair.ALL
+        has_no_replica = cluster is not None and not cluster.state.replicas_of(cluster.state.myself)
+        return Repair.NONE if members or has_no_replica or not server.config.replica_recovery_wait else Repair.TO_POINT
 
     def finish_start(self) -> None:
         """Remove the manifest's comments, which have served their purpose, and resume the history. Raises OSError."""
         aof.record_point(self._server)
-        if self.was_edited:
-            aof.withdraw_point(self._server)
-            if reason := self._server.aof.data_at_risk():
-                raise OSError(reason)
-        if self._manifest.ending is not None or self._manifest.is_repaired:
-            manifest = self._manifest.copy()
-            manifest.is_repaired = False
+        manifest = self._manifest.copy()
+        manifest.change = DAMAGED if self._server.replication.is_damaged else b""
+        if manifest.encode() != self._manifest.encode():
             try:
                 self._save(manifest)
             except OSError:
@@ -135,6 +142,11 @@ class AofFiles(AofControl):
                     raise
         self._generations.resume(self._loaded_times)
         aof.record_alive(self._server)
+
+    def forget_damage(self) -> None:
+        manifest = self._manifest.copy()
+        manifest.change = b""
+        self._save(manifest)
 
     def reload(self) -> bool:
         try:
@@ -179,7 +191,7 @@ class AofFiles(AofControl):
         # Each chunk costs a system call. But to join long ones would cost more, in page faults.
         if size < _COPY_BYTES + len(chunks) * _SHORT_CHUNK_BYTES:
             chunks = [b"".join(chunks)]
-        lines, checksum = self._checksums.lines_after(chunks, has_history=server.replication.backlog is not None)
+        lines, checksum = self._checksums.lines_after(chunks)
         while True:
             try:
                 if self._is_torn:
@@ -197,7 +209,7 @@ class AofFiles(AofControl):
         if self._size // _WRITEBACK_STEP_BYTES > steps:
             # Clients wait for the sync before each rewrite. Otherwise it could have hundreds of megabytes to write.
             self._disk.begin_writeback(self._open_file(), self._size - self._size % _WRITEBACK_STEP_BYTES)
-        self._checksums.written(lines, checksum)
+        self._checksums.written(checksum)
         server.aof.count_annotations(len(lines))
 
     def sync(self) -> None:
@@ -399,7 +411,7 @@ class AofFiles(AofControl):
         """Write into the manifest how the files end, so that the next start notices if someone cuts the end away."""
         # After a rewrite that could not start, the manifest can name a later file than the open one.
         is_last = [file.name for file in self._manifest.increments[-1:]] == [self._file_name]
-        if is_last and self._server.replication.backlog is not None and self._server.aof.has_everything(True):
+        if is_last and self._server.aof.has_everything(True):
             manifest = self._manifest.copy()
             manifest.ending = self._checksums.ending(self._size)
             with contextlib.suppress(OSError):

@@ -256,7 +256,7 @@ class PrimaryLink(PrimaryLinkControl):
         handshake = new_handshake(self.server)
         while handshake.outcome == NOT_ANSWERED:
             await receiver.stream.send_all(handshake.next_request())
-            line = await receiver.line()
+            line = await receiver.line(lambda: recovery.note_keepalive(self.server))
             try:
                 handshake.handle_reply(line)
             except HandshakeError:
@@ -357,9 +357,11 @@ class _Receiver:
         self._timeout_s = timeout_s
         self._buffer = b""
 
-    async def line(self) -> bytes:
+    async def line(self, note_keepalive: Callable[[], None]) -> bytes:
         """Return the next line without its end. Skip empty lines, which only keep the link alive."""
         while True:
+            if self._buffer.startswith(b"\n"):
+                note_keepalive()
             self._buffer = self._buffer.lstrip(b"\n")
             line, found, rest = self._buffer.partition(b"\r\n")
             if found:

@@ -112,9 +112,10 @@ def _resume(server: Server, point: HistoryPoint | None, files: LoadedFiles) -> b
             "keeps its data, but is no member of the in-sync set."
         )
         return False
-    if point is not None and not point.is_final and not has_record:
+    if point is not None and not has_record:
+        # Also after a shutdown, because the files can be an older copy.
         recovery.begin(server, point if point.has_more else None)
-    elif point is None:
+    elif point is None and not files.was_edited:
         recovery.note_empty_start(server, files.continues_empty_start)
     return True
 

@@ -122,6 +122,42 @@ def test_the_primary_keeps_its_role_and_copies_if_nobody_can_promote(simulate, o
     check_nothing_is_lost(system, counters)
 
 
+def serve_backup(system, replica):
+    """Let a replica write a slow snapshot for a client, as for `trivet backup`."""
+    demand(system, replica, "CONFIG", "SET", "rdb-key-save-delay", COPY_MS * 1000 // KEYS)
+
+    async def back_up():
+        stream = await system.operator.open_stream(replica.address, replica.port)
+        await stream.send_all(b"REPLCONF rdb-only 1\r\nSYNC\r\n")
+        while await stream.receive_some(65536):
+            pass
+
+    system.operator.begin(back_up())
+    system.world.run(500)
+
+
+@pytest.mark.parametrize("sentinels", [0, 3])
+def test_the_primary_waits_for_a_replica_that_serves_a_long_backup(simulate, sentinels):
+    system = prepared(simulate, attrs.evolve(SNAPSHOTS, sentinels=sentinels))
+    primary, replica = system.nodes
+    demand(system, replica, "CONFIG", "SET", "replica-priority", 0)
+    serve_backup(system, replica)
+    primary.kill()
+    primary.start()
+    assert check_nothing_is_lost(system, {}) is primary
+
+
+def test_the_primary_gives_up_a_replica_that_falls_silent_behind_a_backup(simulate):
+    system = prepared(simulate, attrs.evolve(SNAPSHOTS, sentinels=0))
+    primary, replica = system.nodes
+    serve_backup(system, replica)
+    primary.kill()
+    primary.start()
+    system.world.run(3000)
+    replica.pause()
+    system.expect(lambda: logged_at(primary, "cannot be reached"), "the end of the wait", 6000)
+
+
 def test_a_quick_copy_causes_no_failover(simulate):
     system = prepared(simulate, SNAPSHOTS)
     primary, replica = system.nodes

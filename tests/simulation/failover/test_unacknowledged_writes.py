@@ -3,6 +3,7 @@
 import pytest
 
 from tests.simulation.operating import KEY, configure, demand, logged_at, run_until_info
+from tests.simulation.persistence.stored_files import run_tool
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.model.info import (
     set_aside_notices,
@@ -100,4 +101,6 @@ def test_files_that_an_operator_has_changed_are_a_warning(simulate, shards, chan
         primary.storage.remove("appendonlydir")
     for path, data in files.items():
         primary.storage.put(path, data.replace(b"everywhere", b"EVERYWHERE") if change == "edit" else data)
+    if change == "edit":
+        run_tool(primary, "--accept-edit")
     assert verdict_after_return(system, primary) == ["warning"]

@@ -1,62 +1,32 @@
-"""An operator edits the append-only file of a stopped node, or a power failure damages it."""
+"""The append-only file of a stopped node is edited or damaged."""
 
 import errno
 import re
 
+import attrs
 import pytest
-from click.testing import CliRunner
 
-from trivet_deploy.cli.group import trivet
+from tests.simulation.persistence.stored_files import (
+    MANIFEST,
+    SHAPES,
+    change,
+    check_copies,
+    check_unserved,
+    run_tool,
+    start,
+    stop,
+    write,
+)
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_wire.connection import encode_request
 
 pytestmark = pytest.mark.long
 
 FLUSHALL = encode_request(["FLUSHALL"])
-MANIFEST = "appendonlydir/appendonly.aof.manifest"
 KEYS = ["{b}old", "{b}new"]
 ZEROS = bytes(4096)
-PLAIN = Deployment(mode="async", sentinels=0)
-SHAPES = {
-    "plain": Deployment(mode="async"),
-    "cluster": Deployment(shards=1, mode="async"),
-    "sync": Deployment(),
-    "sync cluster": Deployment(shards=1),
-}
-
-
-def change(node, edit, part=".incr."):
-    ((path, data),) = [each for each in node.storage.files().items() if part in each[0]]
-    assert edit(data) != data
-    node.storage.put(path, edit(data))
-
-
-def write(system, *lines):
-    for line in lines:
-        assert isinstance(system.call(system.nodes[0], *line.split()), bytes)
-    system.world.run(100)
-
-
-def stop(system, how="terminate"):
-    # A replica that ends before its primary misses the end of the stream.
-    for servers in (system.sentinels, system.nodes[:1], system.nodes[1:]):
-        for server in servers:
-            getattr(server, how)()
-        system.expect(lambda servers=servers: not any(each.is_up for each in servers), "the end")
-
-
-def start(system):
-    for server in system.servers:
-        server.start()
-    system.world.run(10)
-    system.wait_until_whole()
-
-
-def check_copies(system, *values):
-    system.world.run(2000)
-    system.wait_until_whole()
-    assert len({system.call(node, "DEBUG", "DIGEST") for node in system.nodes}) == 1
-    assert system.call(next(node for node in system.nodes if node.is_primary), "MGET", *KEYS) == list(values)
+PLAIN = SHAPES["no sentinels"]
+LONE = Deployment(mode="async", sentinels=0, replicas=0, appendfsync="always")
 
 
 def check_failover(system, *values):
@@ -64,6 +34,15 @@ def check_failover(system, *values):
     primary.kill()
     system.wait_until_whole(without=frozenset([primary]))
     assert system.call(replica, "MGET", *KEYS) == list(values)
+
+
+def refusal(node):
+    """Return why a node does not start. It must change no file."""
+    files = node.storage.files()
+    node.start()
+    assert node.world.run_until(lambda: not node.is_up, 5000)
+    assert node.storage.files() == files
+    return node.log()[-1]
 
 
 def full_syncs(system):
@@ -75,8 +54,8 @@ def rewrite(system, node):
     system.expect(lambda: not node.server.aof.is_rewriting, "the rewrite")
 
 
-@pytest.mark.nightly(but_every=4)
-@pytest.mark.release(but_every=5)
+@pytest.mark.nightly(but_every=2)
+@pytest.mark.release(but_every=7)
 @pytest.mark.parametrize("shape", SHAPES)
 @pytest.mark.parametrize(("how", "cut"), [("terminate", "command"), ("kill", "command"), ("terminate", "end")])
 def test_all_copies_get_the_keys_back_when_a_flushall_is_removed(simulate, shape, how, cut):
@@ -84,11 +63,13 @@ def test_all_copies_get_the_keys_back_when_a_flushall_is_removed(simulate, shape
     write(system, "SET {b}old 1", "FLUSHALL", "SET {b}new 2")
     stop(system, how)
     change(system.nodes[0], lambda data: data.replace(FLUSHALL, b"") if cut == "command" else data.split(FLUSHALL)[0])
+    run_tool(system.nodes[0], "--accept-edit")
     start(system)
     values = (b"1", b"2" if cut == "command" else None)
     check_copies(system, *values)
     assert any(path.startswith("replaced-") for path in system.nodes[1].storage.files())
-    check_failover(system, *values)
+    if system.sentinels:
+        check_failover(system, *values)
 
 
 @pytest.mark.parametrize("shape", ["cluster", "sync"])
@@ -98,6 +79,7 @@ def test_the_primary_decides_after_an_edit_of_the_same_length(simulate, shape, e
     write(system, "SET {b}old before")
     stop(system, "kill")
     change(system.nodes[edited], lambda data: data.replace(b"before", b"after."))
+    run_tool(system.nodes[edited], "--accept-edit")
     start(system)
     check_copies(system, value, None)
 
@@ -118,6 +100,8 @@ def test_another_base_file_is_noticed_and_a_rewrite_is_no_edit(simulate, how, pr
     assert full_syncs(system) == 0
     stop(system, how)
     change(primary, lambda _: base, ".base.")
+    assert "a file before it has changed" in refusal(primary)
+    run_tool(primary, "--accept-edit")
     start(system)
     check_copies(system, b"1", b"2")
 
@@ -128,6 +112,7 @@ def test_an_edit_outlasts_a_crash_and_costs_one_full_synchronization(simulate):
     write(system, "SET {b}old 1", "FLUSHALL")
     stop(system)
     change(primary, lambda data: data.split(FLUSHALL)[0])
+    run_tool(primary, "--accept-edit")
     primary.start()
     system.expect(lambda: primary.is_ready, "the start")
     primary.kill()
@@ -159,50 +144,148 @@ def test_a_changed_value_after_a_power_failure_replaces_no_acknowledged_write(si
     check_copies(system, b"before", None)
 
 
-@pytest.mark.parametrize("is_edited", [False, True])
-def test_files_without_checksums_are_judged_by_their_offsets(simulate, is_edited):
+def test_files_without_checksums_are_loaded_whole(simulate):
     system = simulate(SHAPES["plain"])
-    write(system, "SET {b}old 1", "FLUSHALL", "SET {b}new 2")
+    write(system, "SET {b}old 1", "SET {b}new #crc:00000000")
     system.world.run(2500)
     stop(system)
     for node in system.nodes:
         for part in (".incr.", ".manifest"):
-            change(node, lambda data: re.sub(rb"#(crc:|after:| ended ).*\n", b"", data), part)
-    if is_edited:
-        change(system.nodes[0], lambda data: data.replace(FLUSHALL, b""))
+            change(node, lambda data: re.sub(rb"(?m)^(?!#crc:0{8})#(crc:|after:| ended ).*\n", b"", data), part)
     start(system)
-    check_copies(system, b"1" if is_edited else None, b"2")
-    assert full_syncs(system) == is_edited
+    check_copies(system, b"1", b"#crc:00000000")
+    assert full_syncs(system) == 0
 
 
-@pytest.mark.parametrize("remedy", ["repair", "accept"])
-def test_a_hole_in_a_value_of_the_primary_does_not_pass_for_an_edit(simulate, tmp_path, remedy):
-    system = simulate(PLAIN)
-    primary, value = system.nodes[0], b"v" * 9000
-    write(system, "SET {b}first 1", f"SET {{b}}old {value.decode()}", "SET {b}new 2")
-    stop(system, "kill")
-    change(primary, lambda data: data.replace(value[:4096], ZEROS, 1))
+def test_an_edit_that_an_earlier_release_has_accepted_is_no_damage(simulate):
+    system = simulate(LONE)
+    (node,) = system.nodes
+    write(system, "SET {b}old 1", "FLUSHALL")
+    node.kill()
+    change(node, lambda data: data.replace(FLUSHALL, b"") + b"#repl-id=\r\n" + encode_request(["SET", "{b}new", 2]))
+    start(system)
+    check_copies(system, b"1", b"2")
+
+
+SILENT_DAMAGE = {
+    "a bit of a value": lambda data: data.replace(b"\n1000\r", b"\n9000\r"),
+    "a bit of a command": lambda data: data.replace(b"SET\r\n$6\r\n{b}old", b"SAT\r\n$6\r\n{b}old"),
+    "a bit of the last length": lambda data: data.replace(b"$1\r\n2", b"$900\r\n2"),
+    "the end": lambda data: data.split(encode_request(["SET", "{b}old", 1000]))[0],
+    "the end of a value": lambda data: data[: data.index(b"\n1000\r") + 3],
+}
+
+
+def damage_primary(system, damage, how="terminate"):
+    write(system, "SET {b}first 1", "SET {b}old 1000", "SET {b}new 2")
+    stop(system, how)
+    change(system.nodes[0], SILENT_DAMAGE[damage])
+
+
+@pytest.mark.release(but_every=6)
+@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize(
+    ("damage", "how"), [*[(each, "terminate") for each in SILENT_DAMAGE], ("a bit of a value", "kill")]
+)
+def test_the_replica_wins_against_a_damaged_primary(simulate, shape, damage, how):
+    system = simulate(SHAPES[shape])
+    damage_primary(system, damage, how)
+    start(system)
+    check_copies(system, b"1000", b"2")
+    assert b"#" not in system.nodes[0].storage.files()[MANIFEST]
+
+
+@pytest.mark.release(but_every=2)
+@pytest.mark.parametrize("shape", SHAPES)
+def test_a_damaged_primary_waits_for_a_late_replica_also_after_a_restart(simulate, shape):
+    system = simulate(SHAPES[shape])
+    primary, replica = system.nodes
+    damage_primary(system, "a bit of a value")
+    for _ in range(2):
+        check_unserved(system, without=replica)
+        primary.kill()
+    start(system)
+    check_copies(system, b"1000", b"2")
+
+
+@pytest.mark.parametrize("shape", ["no sentinels", "cluster"])
+def test_a_damaged_primary_serves_if_its_replica_has_the_same_data(simulate, shape):
+    system = simulate(SHAPES[shape])
+    write(system, "SET {b}old 1")
+    stop(system)
+    change(system.nodes[0], lambda data: data[:-3])
+    start(system)
+    check_copies(system, b"1", None)
+
+
+@pytest.mark.parametrize("shape", ["no sentinels", "cluster"])
+def test_an_operator_ends_the_wait_of_a_damaged_primary(simulate, shape):
+    system = simulate(SHAPES[shape])
+    primary, replica = system.nodes
+    damage_primary(system, "a bit of a value")
+    check_unserved(system, without=replica)
+    assert any("trivet aof --repair" in line for line in primary.log())
+    primary.kill()
+    run_tool(primary, "--repair")
     primary.start()
-    system.expect(lambda: not primary.is_up, "the exit")
-    assert "a sector of zeros" in primary.log()[-1]
-    if remedy == "accept":
-        change(primary, lambda data: data + b"#crc:edited\n")
-    else:
-        (tmp_path / "appendonlydir").mkdir()
-        paths = [path for path in primary.storage.files() if path.startswith("appendonlydir/")]
-        for path in paths:
-            (tmp_path / path).write_bytes(primary.storage.files()[path])
-        result = CliRunner().invoke(trivet, ["aof", "--repair", str(tmp_path / "appendonlydir")])
-        assert result.exit_code == 0 and "{b}first" in result.output and "{b}old" not in result.output
-        for path in paths:
-            primary.storage.put(path, (tmp_path / path).read_bytes())
+    system.world.run(5000)
+    assert system.call(primary, "MGET", "{b}first", *KEYS) == [b"1", None, None]
+
+
+@pytest.mark.parametrize(
+    ("damage", "how", "option", "values"),
+    [
+        ("a bit of a value", "kill", "--repair", [None, None]),
+        ("a bit of a value", "terminate", "--accept-edit", [b"9000", b"2"]),
+        ("a bit of the last length", "kill", "--repair", [b"1000", None]),
+        ("the end", "terminate", "--repair", [None, None]),
+    ],
+)
+def test_a_lone_node_serves_damaged_files_only_when_its_operator_has_decided(simulate, damage, how, option, values):
+    system = simulate(LONE)
+    (node,) = system.nodes
+    damage_primary(system, damage, how)
+    assert f"trivet aof {option} /data/appendonlydir" in refusal(node)
+    run_tool(node, option)
+    for _ in range(2):
+        start(system)
+        assert system.call(node, "MGET", "{b}first", *KEYS) == [b"1", *values]
+        stop(system)
+
+
+def test_the_only_member_does_not_repair_its_files(simulate):
+    system = simulate(Deployment(replicas=0))
+    damage_primary(system, "a bit of a value", "kill")
+    assert "has a wrong checksum" in refusal(system.nodes[0])
+
+
+def test_a_checksum_is_found_across_the_pieces_of_a_large_file(simulate, monkeypatch):
+    monkeypatch.setattr("trivet_node.shell.aof_checksums._PIECE_BYTES", 23)
+    system = simulate(LONE)
+    write(system, *[f"SET key{'y' * number} 1" for number in range(23)])
+    damage_primary(system, "a bit of a value", "kill")
+    run_tool(system.nodes[0], "--repair")
     start(system)
-    check_copies(system, value if remedy == "repair" else ZEROS + value[4096:], b"2")
+    assert system.call(system.nodes[0], "DBSIZE") == 24
+
+
+@pytest.mark.release(but_every=3)
+@pytest.mark.parametrize("shape", [LONE, Deployment(replicas=0), *SHAPES.values()], ids=str)
+@pytest.mark.parametrize("torn", [b"", b"*3\r\n$3\r\nSET\r\n$6\r\n{b}new\r\n$1\r\n"])
+def test_all_nodes_recover_from_zeros_that_a_power_failure_has_left(simulate, shape, torn):
+    system = simulate(attrs.evolve(shape, appendfsync="always"))
+    write(system, "SET {b}old 1")
+    stop(system, "lose_power")
+    for node in system.nodes:
+        change(node, lambda data: data + torn + ZEROS)
+    for _ in range(2):
+        start(system)
+        check_copies(system, b"1", None)
+        stop(system, "kill")
 
 
 DAMAGE = {
-    "zeros at the end": (lambda data: data + ZEROS, ".incr."),
-    "zeros from inside a value": (lambda data: data[: data.index(b"fore")] + ZEROS, ".incr."),
+    "zeros in a value": (lambda data: data.replace(b"fore", bytes(4)), ".incr."),
     "in the middle": (lambda data: data.replace(b"$6\r\nbefore", b"?6\r\nbefore"), ".incr."),
     "in the base": (lambda data: data[:-20], ".base."),
 }
@@ -217,7 +300,9 @@ def test_a_replica_keeps_its_damaged_files_and_gets_the_rest_from_its_primary(si
     write(system, "SET {b}old before", "SET {b}new 2")
     stop(system, "kill")
     change(replica, *DAMAGE[damage])
-    originals = {path: data for path, data in replica.storage.files().items() if path.startswith("appendonlydir/")}
+    originals = {
+        path: data for path, data in replica.storage.files().items() if re.match("appendonlydir/(?!.*stamp)", path)
+    }
     start(system)
     check_copies(system, b"before", b"2")
     files = replica.storage.files()
@@ -249,24 +334,21 @@ def test_a_synchronous_shard_serves_after_a_power_failure_of_all_with_a_damaged_
     write(system, "SET {b}old 1")
     system.world.run(2000)
     stop(system, "lose_power")
-    change(system.nodes[1], *DAMAGE["zeros at the end"])
+    change(system.nodes[1], lambda data: data + b"?")
     start(system)
     check_copies(system, b"1", None)
 
 
-@pytest.mark.parametrize("obstacle", ["primary", "full disk", "aof-load-truncated no"])
-def test_a_node_that_must_not_repair_changes_nothing(simulate, obstacle):
+@pytest.mark.parametrize("index", [0, 1])
+@pytest.mark.parametrize("obstacle", ["full disk", "aof-load-truncated no"])
+def test_a_node_that_must_not_repair_changes_nothing(simulate, obstacle, index):
     system = simulate(PLAIN)
-    node = system.nodes[obstacle != "primary"]
+    node = system.nodes[index]
     stop(system)
-    change(node, *DAMAGE["zeros at the end"])
-    files = node.storage.files()
+    change(node, lambda data: data + (ZEROS if obstacle.endswith("no") else b"?"))
     node.storage.write_error = errno.ENOSPC if obstacle == "full disk" else 0
     node.settings["aof-load-truncated"] = "no" if obstacle.endswith("no") else "yes"
-    node.start()
-    system.expect(lambda: not node.is_up, "the exit")
-    assert node.storage.files() == files
-    assert "The file was not changed" in node.log()[-1]
+    assert "The file was not changed" in refusal(node)
 
 
 @pytest.mark.parametrize("appendonly", ["yes", "no"])

@@ -4,6 +4,7 @@ import contextlib
 import errno
 import io
 import itertools
+import re
 
 import pytest
 
@@ -103,7 +104,7 @@ def test_a_plain_node_keeps_nothing(world):
     node.run("FLUSHALL")
     let_pass(node, 2000)
     assert sorted(files_of(node)) == [f"{NAME}.2.base.rdb", f"{NAME}.2.incr.aof", f"{NAME}.manifest"]
-    assert b"#" not in node.last_file()[1]
+    assert re.findall(rb"#\w+", node.last_file()[1]) == [b"#after", b"#crc"]
     assert any("FLUSHALL deletes 0 keys" in line for line in node.log())
 
 
@@ -129,7 +130,7 @@ def test_writes_keep_their_times_across_rewrites_and_restarts(world, preamble):
 
 
 def test_writes_that_wait_for_an_fsync_keep_their_times(world):
-    node = world.start(**HOUR)
+    node = world.start(**HOUR, appendfsync="everysec")
     node.storage.sync_ms, written = 500, []
     node.advance(2000)
     for key in "abc":
@@ -223,7 +224,7 @@ def test_the_files_tell_who_owns_the_slots(simulate):
 
 @pytest.mark.parametrize("fault", ["power failure", "cut", "torn", "other server", "fsync"])
 def test_doubtful_times_are_a_gap(world, fault):
-    node = world.start(**HOUR)
+    node = world.start(**HOUR, appendfsync="everysec")
     path, empty = node.last_file()
     written_ms = now_ms(node)
     node.run("SET a 1")
@@ -238,7 +239,7 @@ def test_doubtful_times_are_a_gap(world, fault):
     changes = {"cut": empty, "torn": data + b"*3\r\n", "other server": data + encode_request(["SET", "b", "1"])}
     node.lose_power() if fault == "power failure" else node.kill()
     node.storage.put(path, changes.get(fault, data))
-    assert entries(node.restart(**HOUR), Gap)[0][1].since_ms == written_ms
+    assert entries(node.restart(**HOUR, appendfsync="everysec"), Gap)[0][1].since_ms == written_ms
 
 
 def test_generations_expire(world):

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.simulation.operating import KEY, demand
+from tests.simulation.persistence.stored_files import run_tool
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.connection import encode_request
 
@@ -30,6 +31,7 @@ def test_the_keys_return_when_a_flushall_is_removed(simulate, shape):
         system.expect(lambda servers=servers: not any(each.is_up for each in servers), "the end")
     ((path, data),) = [each for each in primary.storage.files().items() if ".incr." in each[0]]
     primary.storage.put(path, data.replace(encode_request(["FLUSHALL"]), b""))
+    run_tool(primary, "--accept-edit")
     # Sentinels may replace a synchronous primary that is late, so `trivet up` starts them after the nodes.
     for server in system.nodes if shape.mode == "sync" else system.servers:
         if server is not primary:

@@ -88,6 +88,8 @@ def test_a_base_of_an_earlier_version_with_a_skipped_key_is_loaded(world):
     node.run("SET a text PX 500")
     node.run("SAVE")
     node.storage.put(BASE, node.storage.files()["dump.rdb"])
+    path, data = node.last_file()
+    node.storage.put(path, data.split(b"#after:")[0])
     append(node, "RPUSH a new")
     assert node.restart().run("LRANGE a 0 -1") == [b"new"]
 
@@ -131,7 +133,7 @@ def test_a_value_with_commands_can_be_cut_off_at_any_byte(world):
     _, complete = node.last_file()
     node.call("SET", "b", COMMANDS)
     path, data = node.last_file()
-    for size in range(len(complete), len(data)):
+    for size in range(len(complete), data.rindex(b"#crc:")):
         node.storage.put(path, data[:size])
         assert node.restart().run("MGET a b") == [b"1", None]
         assert not cut_off_ends(node)

@@ -101,6 +101,9 @@ class SystemDisk(Disk):
     def directory_id(self, path: Path) -> str:
         return linux.directory_id(str(path))
 
+    def changed_ns(self, path: Path) -> int:
+        return path.stat().st_ctime_ns
+
     def temporary_path(self, path: Path) -> Path:
         return temporary_path(path, os.getpid())
 

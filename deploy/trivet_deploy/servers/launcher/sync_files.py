@@ -46,7 +46,7 @@ def adopt_copy(folder: Path, plan: ClusterPlan) -> bool:
             if files_id == saved.files_id:
                 return False
             if saved.record is not None and saved.record.members:
-                texts[path] = encode_state(attrs.evolve(saved, files_id=files_id))
+                texts[path] = encode_state(attrs.evolve(saved, files_id=files_id, stamp=""))
     except ValueError:
         return False
     for path, text in texts.items():

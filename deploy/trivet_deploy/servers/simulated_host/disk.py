@@ -20,8 +20,10 @@ HOME: Final = Path("/data")
 
 
 class _Contents:
-    def __init__(self, data: bytes = b"") -> None:
+    def __init__(self, data: bytes = b"", number: int = 0) -> None:
         self.data = bytearray(data)
+        # Later files of a disk have greater numbers.
+        self.number = number
         self._synced_bytes = len(data)
         # What was synced, if it is no longer the beginning of `data`.
         self._overwritten: bytes | None = None
@@ -83,6 +85,9 @@ class Storage:
     def new_directory(self) -> _Directory:
         return _Directory(next(self._numbers))
 
+    def new_file(self, data: bytes = b"") -> _Contents:
+        return _Contents(data, next(self._numbers))
+
     def find(self, path: Path) -> _Contents | _Directory | None:
         """Return what is at an absolute path."""
         return self.find_parts(path.parts)
@@ -116,7 +121,7 @@ class Storage:
         directory = self._home
         for folder in folders:
             directory = cast(_Directory, directory.entries.setdefault(folder, self.new_directory()))
-        directory.entries[name] = _Contents(data)
+        directory.entries[name] = self.new_file(data)
 
     def remove(self, name: str) -> None:
         """Delete a file or a whole directory at the top durably, if it is there."""
@@ -228,7 +233,7 @@ class SimulatedDisk(Disk):
 
     def open(self, path: Path, mode: str) -> BinaryIO:
         if "r" not in mode and self._find(path) is None:
-            self._add(path, _Contents())
+            self._add(path, self.storage.new_file())
         file = _File(self, self._contents(path), "a" in mode)
         if "w" in mode:
             file.truncate(0)
@@ -282,6 +287,9 @@ class SimulatedDisk(Disk):
 
     def directory_id(self, path: Path) -> str:
         return str(self._folder(path).number)
+
+    def changed_ns(self, path: Path) -> int:
+        return self._contents(path).number
 
     def temporary_path(self, path: Path) -> Path:
         return temporary_path(path, self._pid)

@@ -1,13 +1,15 @@
 """Outside a cluster, a restarted primary takes newer data from its replicas before it serves clients.
 
-A primary that was killed can load older data than it has sent to its replicas: an old snapshot, or an append-only file
-whose end was not on disk. In Redis, the replicas then delete their newer data to follow it. Here:
+A primary can load older data than it has sent to its replicas: an old snapshot, an append-only file whose end was not
+on disk, or a copy that someone has put back. In Redis, the replicas then delete their newer data to follow it. Here:
 
     begin()              the old data is loaded: clients wait a moment, until the replicas have connected again
     take_newer_data()    a replica asks to continue at a later point of the history, so this node copies its data
     tick()               this node has the newer data and serves them. If the copy takes long, it asks for a failover
     step_down()          the sentinels' leader has a replica that can take over
     refused()            the replica does not send its data: it is a redis-server, or its data have another origin
+
+A primary that has cut off damage of its files knows that it lacks writes, so its wait for a replica has no limit.
 
 The copy uses the link of a replica, but this node still reports the role of a primary, like one that loads its files.
 Otherwise sentinels would promote a replica, and this node would be a second primary at the end of its copy.
@@ -22,6 +24,7 @@ A primary that has lost all its files looks new, so it serves at once. Only othe
 The data of an earlier primary are better than none. This node takes them too, until a replica brings its own.
 """
 
+import contextlib
 from typing import Final
 
 from trivet_node.clients.client import Client
@@ -35,8 +38,9 @@ from trivet_node.replication.replicas import Replica
 from trivet_node.replication.role import Cause
 from trivet_node.server.connections import pause
 from trivet_node.server.failover import promotion, roles
+from trivet_node.server.persistence import aof
 from trivet_node.server.replication.sentinels import report_change, report_handover
-from trivet_node.server.state import Server
+from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.promotion import STEPPED_DOWN
 from trivet_wire.units import MS_PER_S
 
@@ -57,6 +61,11 @@ def begin(server: Server, torn_point: HistoryPoint | None = None) -> None:
     `torn_point` is the last known point of data that has further writes. This node was still a replica at that point.
     """
     wait_ms = server.config.replica_recovery_wait
+    if server.replication.is_damaged and server.role.is_primary:
+        server.log.warning(
+            "This primary has cut off damage of its append-only file, and serves only when a replica has brought the "
+            f"rest. If none can, stop it, and accept the loss with `trivet aof --repair {server.config.appenddirname}`"
+        )
     # No replica continues data that have diverged.
     if wait_ms == 0 or server.cluster is not None or server.role.is_replica or server.replication.divergence:
         return
@@ -65,6 +74,7 @@ def begin(server: Server, torn_point: HistoryPoint | None = None) -> None:
     if torn_point is not None:
         recovery.torn_id, recovery.torn_offset = torn_point.replication_id, torn_point.offset
     recovery.counted_at_ms = server.monotonic_ms
+    recovery.awaits_copy = server.replication.is_damaged
     server.replication.recovery = recovery
     server.log.notice(f"Waiting {wait_ms} ms for replicas, which may have newer data than this primary has loaded")
     pause.pause(server, BY_RECOVERY, DATA, NO_END_MS)
@@ -209,6 +219,9 @@ def take_newer_data(server: Server, offer: Offer, is_torn: bool) -> bool:
         return False
     recovery.offers.pop(offer.name(), None)
     if not _is_newer(server, offer):
+        history = server.replication.history
+        if offer.next_offset >= history.previous_end and history.can_continue(offer.replication_id, offer.next_offset):
+            recovery.awaits_copy = False
         return False
     recovery.offers[offer.name()] = offer
     if not is_torn:
@@ -252,6 +265,7 @@ def tick(server: Server) -> None:
     """End the copy when this node has the newer data. Serve clients when the wait is over."""
     recovery = server.replication.recovery
     if recovery.state == INACTIVE:
+        _forget_damage(server)
         return
     _count_time(server, recovery)
     link = server.role.link
@@ -261,8 +275,29 @@ def tick(server: Server) -> None:
             report_handover(server)
     elif server.role.is_recovering():
         _wait_again(server, recovery)
-    elif server.role.is_replica or (has_waited and not _take_best_offer(server, recovery)):
+    elif server.role.is_replica:
         end(server)
+    elif has_waited and not _take_best_offer(server, recovery):
+        if recovery.awaits_copy:
+            recovery.attempts.clear()
+        else:
+            end(server)
+
+
+def _forget_damage(server: Server) -> None:
+    """Let the next start serve the files, if this node no longer waits as a damaged primary."""
+    if not server.replication.is_damaged or server.checks & CHECK_LOADING != 0:
+        return
+    if server.cluster is None or not server.cluster.state.must_keep_replicas():
+        aof.flush_and_sync(server)
+        with contextlib.suppress(OSError):
+            server.drivers.aof.forget_damage()
+            server.replication.is_damaged = False
+
+
+def note_keepalive(server: Server) -> None:
+    """Note that the source of a copy works. Its snapshot can wait for long, for example behind that of a backup."""
+    server.replication.recovery.unreached_ms = 0
 
 
 def step_down(server: Server, client: Client, target: str) -> None:
@@ -311,7 +346,7 @@ def _is_over(server: Server, recovery: Recovery, link: PrimaryLinkState) -> bool
     name, offset = recovery.source.name(), recovery.source.next_offset - 1
     if link.state == CONNECTED and server.replication.applied_offset() >= offset:
         server.log.warning(f"Taken the newer data of replica {name}, up to offset {offset}")
-        recovery.torn_id = b""
+        recovery.torn_id, recovery.awaits_copy = b"", False
         return True
     if link.state >= TRANSFER:
         recovery.unreached_ms = 0

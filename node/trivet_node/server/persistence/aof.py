@@ -40,7 +40,7 @@ from trivet_node.persistence.aof import (
     AofEffect,
 )
 from trivet_node.persistence.aof_history import ALIVE_EVERY_MS
-from trivet_node.persistence.aux_fields import NO_POINT, offset_annotation
+from trivet_node.persistence.aux_fields import offset_annotation
 from trivet_node.scripting.libraries import LibrarySet
 from trivet_node.server.checks import set_check
 from trivet_node.server.persistence import aof_history
@@ -138,13 +138,6 @@ def record_point(server: Server, is_final: bool = False) -> None:
     if server.aof.is_recording():
         server.aof.record_point(aof_point(server, is_final))
         server.aof.history.may_have_new_state = True
-
-
-def withdraw_point(server: Server) -> None:
-    """Record on disk that the points in the loaded files do not count, unless a new point has replaced them."""
-    if not server.aof.has_point():
-        server.aof.append(NO_POINT)
-    flush_and_sync(server)
 
 
 def sync_ended(server: Server, failure: str) -> None:

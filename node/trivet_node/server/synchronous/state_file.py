@@ -29,6 +29,15 @@ class LoadedFiles:
     continues_empty_start: bool
 
 
+def saved_members(server: Server) -> int:
+    """Return the number of members in the state file, before the data are loaded. restore() reports its errors."""
+    try:
+        record = parse_state(server.drivers.in_sync.load()).record
+    except (OSError, ValueError):
+        return 0
+    return 0 if record is None else len(record.members)
+
+
 def restore(server: Server, files: LoadedFiles) -> None:
     """Read the state file. Raises OSError, and ValueError with a text for the log."""
     host = server.drivers.in_sync
@@ -44,9 +53,9 @@ def restore(server: Server, files: LoadedFiles) -> None:
     history_id = "" if server.replication.backlog is None else history.resume_id().decode()
     has_data = files.exist and (history_id != "" or server.keyspace.size() > 0 or saved.offset == 0)
     offset = history.offset if history_id else files.offset
-    loaded = LoadedData(
-        has_data, host.boot_id(), host.files_id(), history_id, offset, files.was_edited, files.was_repaired
-    )
+    may_be_overwritten = saved.stamp != "" and not host.has_stamp(saved.stamp)
+    findings = files.was_edited, files.was_repaired, may_be_overwritten
+    loaded = LoadedData(has_data, host.boot_id(), host.files_id(), history_id, offset, *findings)
     myself, reason = identity.member_after_start(saved, loaded, server.random)
     if files.was_edited or files.was_repaired:
         # The next start no longer sees what has happened to the files.
@@ -65,6 +74,8 @@ def restore(server: Server, files: LoadedFiles) -> None:
         # Data without a history counts from 0 again. Without a boot ID, the next save() writes the file.
         saved = attrs.evolve(saved, offset=0, boot_id="", is_durable=False)
     server.synchronous.restore(saved, myself, loaded_offset)
+    if may_be_overwritten and reason:
+        server.synchronous.in_sync.overwritten_in = saved.record
 
 
 def save(server: Server, *, is_final: bool = False, expects_snapshot: bool = False) -> None:
@@ -82,12 +93,16 @@ def save(server: Server, *, is_final: bool = False, expects_snapshot: bool = Fal
         files_id=file.files_id(),
         is_durable=is_final or (config.appendfsync == ALWAYS and not config.no_appendfsync_on_rewrite),
         offset=0 if before is None or expects_snapshot or before.node_id != wanted.node_id else before.offset,
+        stamp="" if before is None else before.stamp,
     )
     if wanted == before and not is_final:
         machine.saved(before)
         return
     wanted = _with_synced_data(server, wanted, is_final)
     try:
+        # With a new stamp, the next start would no longer doubt the files.
+        if machine.in_sync.overwritten_in is None:
+            wanted = attrs.evolve(wanted, stamp=file.stamp(wanted.stamp, is_final=is_final))
         file.store(encode_state(wanted))
     except OSError as error:
         if not machine.save_error:

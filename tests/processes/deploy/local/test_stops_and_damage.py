@@ -251,6 +251,7 @@ def test_an_edit_reaches_the_replica_and_redis_reads_the_files(launcher):
     path = launcher.commands_file(0)
     subprocess.run(["redis-check-aof", path.with_name("appendonly.aof.manifest")], capture_output=True, check=True)
     path.write_bytes(path.read_bytes().replace(encode_request(["FLUSHALL"]), b""))
+    assert "the edit is accepted" in checked(run_forked("aof", "--accept-edit", str(path.parent)), 0)
     launcher.up(replicas=1)
     assert [call(launcher.port + number, "DBSIZE") for number in (0, 1)] == [2, 2]
 
@@ -265,25 +266,34 @@ def test_an_edit_holds_if_a_synchronous_primary_loads_for_longer_than_its_replic
     launcher.down()
     path = launcher.commands_file(0)
     path.write_bytes(path.read_bytes().replace(encode_request(["FLUSHALL"]), b""))
+    checked(run_forked("aof", "--accept-edit", str(path.parent)), 0)
     with (launcher.home() / "redis.conf").open("a") as file:
         file.write("key-load-delay 400000\n")
     launcher.up(replicas=1, sentinels=3)
     assert [call(launcher.port + number, "DBSIZE") for number in (0, 1)] == [10, 10]
 
 
+def test_the_replica_wins_against_a_flipped_bit(launcher):
+    launcher.up("--sync", "--sentinel-port", 0, replicas=1, sentinels=3)
+    assert call(launcher.port, "SET", "balance", 1000) == b"OK"
+    launcher.down()
+    path = launcher.commands_file(0)
+    path.write_bytes(path.read_bytes().replace(b"\n1000\r", b"\n9000\r"))
+    launcher.up(replicas=1, sentinels=3)
+    assert [call(launcher.port + number, "GET", "balance") for number in (0, 1)] == [b"1000", b"1000"]
+
+
 def test_the_others_keep_running_until_a_damaged_primary_is_repaired(launcher):
     # The replica tries to connect once a second, so the default wait leaves only half a second for a stall.
-    patient = "--set", "replica-recovery-wait=4000"
+    patient = "--set", "replica-recovery-wait=4000", "--set", "aof-load-truncated=no"
     launcher.up(*patient, replicas=1)
     assert call(launcher.port, "SET", "kept", "yes") == b"OK"
     folder = launcher.home() / "appendonlydir"
     assert "stop it first" in checked(run_forked("aof", "--repair", str(folder)), 1)
     launcher.down()
-    # The primary loses the write, and the replica only gets zeros after it.
-    path, other = launcher.commands_file(0), launcher.commands_file(1)
+    path = launcher.commands_file(0)
     damaged = path.read_bytes().split(b"es\r\n#")[0] + bytes(4096)
     path.write_bytes(damaged)
-    other.write_bytes(other.read_bytes() + bytes(4096))
     assert f"trivet aof --repair {folder}" in launcher.up(*patient, replicas=1, status=1)
     assert list(launcher.running()) == [launcher.home(1).name]
     assert "The original files are in" in checked(run_forked("aof", "--repair", str(folder)), 0)

@@ -1,12 +1,12 @@
 """Who a node is in the shard configuration, and what it saves about that. Each start checks these rules:
 
 same       The process has crashed, or all that it has acknowledged was on disk. Both IDs stay.
-data id    The machine has started again, and the end of the append-only file may be lost. The data ID is new. The node
-           is no member, but its history competes if all members return like this.
+data id    The files may lack the last writes: the machine has started again, a repair has cut off their end, or someone
+           may have copied older files over them. The data ID is new. The node is no member, but its history competes if
+           all members return like this.
 replaced   The files are missing, are a copy, or end before a point that was on disk. The node ID is new, too.
-edited     The primary keeps both IDs, and its members copy its data: an operator has undone a FLUSHALL, for example.
-           On other nodes, and where a power failure can be the cause, the files count as replaced.
-repaired   A repair has cut off the end of the files. That counts as a power failure.
+edited     An operator has declared an edit or a rollback. The primary keeps both IDs, and its members copy its data. On
+           other nodes, the files count as replaced.
 """
 
 import json
@@ -35,6 +35,8 @@ class SavedState:
     # The files reach at least this offset. After a clean end, also their replication ID is known.
     offset: int = 0
     history_id: str = ""
+    # See shell/in_sync.py. Empty if the files have none.
+    stamp: str = ""
 
 
 @attrs.frozen
@@ -48,6 +50,8 @@ class LoadedData:
     offset: int
     was_edited: bool = False
     was_repaired: bool = False
+    # The stamp is not as the state file describes it.
+    may_be_overwritten: bool = False
 
 
 def new_member(random: Random) -> Member:
@@ -56,21 +60,25 @@ def new_member(random: Random) -> Member:
 
 def member_after_start(saved: SavedState, loaded: LoadedData, random: Random) -> tuple[Member, str]:
     """Return who the node is now, and why that has changed; an empty text if it has not."""
-    is_same_boot = loaded.boot_id != "" and loaded.boot_id == saved.boot_id
-    had_all_writes = (is_same_boot or saved.is_durable) and not loaded.was_repaired
+    same = Member(saved.node_id, saved.data_id)
+    if loaded.was_edited:
+        is_primary = saved.record is not None and saved.record.primary == same
+        return (same, "") if is_primary else (new_member(random), "its append-only file was edited")
     if not loaded.has_files:
         return new_member(random), "its append-only file is missing or empty"
-    is_primary = saved.record is not None and saved.record.primary.node == saved.node_id
-    if loaded.was_edited and is_primary and had_all_writes and loaded.files_id == saved.files_id:
-        return Member(saved.node_id, saved.data_id), ""
-    if loaded.was_edited or loaded.files_id != saved.files_id or saved.history_id not in ("", loaded.history_id):
-        return new_member(random), f"its append-only file was {'edited' if loaded.was_edited else 'replaced'}"
+    if loaded.files_id != saved.files_id or saved.history_id not in ("", loaded.history_id):
+        return new_member(random), "its append-only file was replaced"
     if (loaded.history_id or loaded.was_repaired) and loaded.offset < saved.offset:
         return new_member(random), f"its append-only file ends at offset {loaded.offset}, before {saved.offset}"
-    if had_all_writes:
-        return Member(saved.node_id, saved.data_id), ""
-    cause = "a repair" if loaded.was_repaired else "a power failure"
-    return Member(saved.node_id, new_member(random).data_id), f"{cause} may have cost it the last writes"
+    if loaded.was_repaired:
+        reason = "a repair may have cost it the last writes"
+    elif loaded.may_be_overwritten:
+        reason = "its files were overwritten, or their owner or permissions were set, so they may be an older copy"
+    elif saved.is_durable or (loaded.boot_id != "" and loaded.boot_id == saved.boot_id):
+        return same, ""
+    else:
+        reason = "a power failure may have cost it the last writes"
+    return Member(saved.node_id, new_member(random).data_id), reason
 
 
 def encode_state(saved: SavedState) -> str:
@@ -82,6 +90,9 @@ def parse_state(text: str) -> SavedState:
     """Raises ValueError. Unknown fields are ignored."""
     fields = json.loads(text)
     plain = [field for field in attrs.fields(SavedState) if field.name != "record"]
+    if isinstance(fields, dict):
+        # Up to release 0.10, the file lacks this field.
+        fields.setdefault("stamp", "")
     if not isinstance(fields, dict) or not all(type(fields.get(field.name)) is field.type for field in plain):
         raise ValueError("a field is missing or not valid")
     record = None if fields.get("record") is None else parse_record(json.dumps(fields["record"]))

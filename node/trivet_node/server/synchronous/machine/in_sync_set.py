@@ -85,6 +85,8 @@ class InSyncSet:
         self.proposal: Record | None = None
         # The offset of the data that the node has loaded at its start.
         self.loaded_offset = 0
+        # Until the node is a member again: the configuration in its state file, if that may be an older copy.
+        self.overwritten_in: Record | None = None
         # The node at the other end of this replica's link, if it has answered as the configured primary.
         self._source: Member | None = None
         self._joining: list[Member] = []
@@ -153,6 +155,7 @@ class InSyncSet:
         if (self._had_role or self.state is State.LEADS) and not facts.is_primary:
             self._is_confirmed = False
         self._had_role = facts.is_primary
+        self._check_overwritten_files()
         decided, earlier = self.configuration, self.proposal
         if decided is None or not decided.members:
             self._begin(facts)
@@ -162,6 +165,15 @@ class InSyncSet:
             self._follow(decided, facts)
         if self.proposal is not None and self.proposal != earlier:
             self._assert_permitted(self.proposal)
+
+    def _check_overwritten_files(self) -> None:
+        """The only member has nobody to compare its offset with. But older files also miss the later versions."""
+        is_alone = [one.node for one in self.members()] == [self.myself.node]
+        if self.is_member():
+            self.overwritten_in = None
+        elif is_alone and self.overwritten_in not in (None, self.configuration):
+            # The data ID is new and random, so no version lists a node of that name.
+            self.myself = attrs.evolve(self.myself, node=self.myself.data_id)
 
     def _assert_permitted(self, proposal: Record) -> None:
         """Assert the rules for a new proposal."""

@@ -119,6 +119,14 @@ def test_the_longest_history_wins_when_all_members_have_returned(offset, winner)
         ({"is_durable": True}, {"boot_id": "later", "files_id": "copy"}, (False, False)),
         ({}, {"offset": 99}, (False, False)),
         ({"history_id": "other"}, {}, (False, False)),
+        ({"history_id": LOADED.history_id}, {}, (True, True)),
+        ({}, {"offset": 0, "history_id": ""}, (True, True)),
+        ({}, {"offset": 0, "history_id": "", "was_repaired": True}, (False, False)),
+        ({"is_durable": True}, {"was_repaired": True}, (True, False)),
+        ({"is_durable": True}, {"may_be_overwritten": True}, (True, False)),
+        ({}, {"was_edited": True, "files_id": "copy", "boot_id": "later", "offset": 0}, (True, True)),
+        ({"record": attrs.evolve(BOTH, primary=B)}, {"was_edited": True}, (False, False)),
+        ({"record": None}, {"was_edited": True}, (False, False)),
     ],
 )
 def test_which_ids_a_node_keeps(saved, loaded, keeps):
@@ -128,7 +136,7 @@ def test_which_ids_a_node_keeps(saved, loaded, keeps):
 
 def test_the_state_file_is_read_whole_or_not_at_all():
     text = encode_state(SAVED)
-    assert parse_state(text) == SAVED
+    assert parse_state(text) == parse_state(text.replace('"stamp"', '"unknown"')) == SAVED
     for damaged in ("[]", text.replace("100", '"100"'), text.replace("voters", "other")):
         with pytest.raises(ValueError, match="not valid"):
             parse_state(damaged)

@@ -24,6 +24,9 @@ class StateFile(InSyncControl):
     def files_id(self):
         return "files"
 
+    def stamp(self, previous, *, is_final):
+        return previous
+
 
 class Shard:
     def __init__(self):
