@@ -24,7 +24,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.internal.selftest.load.driver import choose_workloads
-from trivet_deploy.internal.selftest.seeds import actions, day, faults, much_data
+from trivet_deploy.internal.selftest.seeds import actions, day, faults, much_data, stored_files
 from trivet_deploy.internal.selftest.seeds.heavy_work import WORKS
 from trivet_deploy.internal.selftest.seeds.idle_shard import ABSENCES
 from trivet_deploy.internal.selftest.seeds.strike import Strike
@@ -52,6 +52,9 @@ _WEIGHTS: Final[dict[Effect, tuple[int, int]]] = {
     faults.shard_power_failure: (1, 0),
     faults.lost_files: (3, 0),
     faults.lost_sentinel_file: (1, 0),
+    stored_files.zeros_at_the_end: (2, 1),
+    stored_files.flipped_bit: (2, 0),
+    stored_files.older_copy: (2, 0),
     faults.bad_disk: (2, 1),
     much_data.slow_fsyncs: (1, 1),
     faults.clock_step: (2, 0),
@@ -177,6 +180,7 @@ DAYS: Final = (
     ),
     Day(1, (_ONE_ASYNC, _ALONE, _SHARDS_ASYNC), [(_SOON, [day.replica_power_failure])] * 2),
     Day(2, _ANY, [(_SOON, _CHORES + _MISHAPS)] * 3),
+    Day(1, (*_ANY, _ALONE, _ALONE), [(_SOON, [stored_files.restart_during_backup])]),
     Day(3, (*_ANY, *[_ONE_ASYNC] * 5), [(_AT_ONCE, [day.quick_restart, day.empty_disk])], has_much_data=True),
     Day(
         1,

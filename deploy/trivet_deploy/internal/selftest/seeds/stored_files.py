@@ -1,0 +1,94 @@
+"""Faults that make a node start with older or damaged files. Each returns whether it was possible."""
+
+import contextlib
+from typing import Final
+
+import attrs
+
+from trivet_deploy.internal.selftest.seeds import day, faults, much_data
+from trivet_deploy.internal.selftest.seeds.strike import Strike
+from trivet_deploy.servers.simulated_host.servers import SimulatedNode
+from trivet_node.persistence.aof_manifest import decode_manifest
+
+_DIRECTORY: Final = "appendonlydir"
+_NAME: Final = "appendonly.aof"
+_BLOCK_BYTES: Final = 4096
+
+
+def zeros_at_the_end(strike: Strike) -> bool:
+    """A file system has made the file longer, but the power has failed before it has written the blocks."""
+    node = strike.node
+    if not faults.power_failure(attrs.evolve(strike, victim=node)):
+        return False
+    if found := _last_file(node):
+        path, data = found
+        node.storage.put(path, data + bytes(strike.random.randint(1, _BLOCK_BYTES)))
+        strike.tell("has zeros at the end of its append-only file", node)
+    return True
+
+
+def flipped_bit(strike: Strike) -> bool:
+    node, random = strike.node, strike.random
+    saved = node.server.synchronous.saved_state if node.has_run else None
+    # The only member would rightly refuse to start.
+    has_other_member = saved is not None and saved.record is not None and len(saved.record.members) > 1
+    found = _last_file(node)
+    if not (has_other_member and found and found[1] and _stop_for_damage(strike)):
+        return False
+    path, data = found[0], bytearray(found[1])
+    offset = random.randrange(len(data))
+    data[offset] ^= 1 << random.randrange(8)
+    node.storage.put(path, bytes(data))
+    return strike.lasts(f"is killed, and a bit flips at offset {offset} of {path}", node.start, node)
+
+
+def older_copy(strike: Strike) -> bool:
+    """Someone copies the files from the beginning of the run over the present ones, with the state file."""
+    node = strike.node
+    if node not in strike.scene.backups or not _stop_for_damage(strike):
+        return False
+    for path, data in strike.scene.backups[node].items():
+        if path.startswith(_DIRECTORY):
+            node.storage.put(path, data)
+    return strike.lasts("is killed, and gets an older copy of its files", node.start, node)
+
+
+def restart_during_backup(strike: Strike) -> bool:
+    """The replica that has the newer data is busy with the snapshot for a backup."""
+    replicas = [each for each in strike.peers if each.is_ready and not each.is_primary]
+    if not replicas:
+        return False
+    replica, machine = strike.random.choice(replicas), strike.system.operator
+    much_data.slow_snapshots(attrs.evolve(strike, victim=replica, node=replica))
+
+    async def back_up() -> None:
+        with contextlib.suppress(OSError):
+            async with await machine.open_stream(replica.address, replica.port) as stream:
+                await stream.send_all(b"REPLCONF rdb-only 1\r\nSYNC\r\n")
+                while await stream.receive_some(_BLOCK_BYTES):
+                    pass
+
+    machine.begin(back_up())
+    strike.tell("serves a backup", replica)
+    strike.later(strike.random.randint(100, 500), lambda: day.quick_restart(strike))
+    return True
+
+
+def _stop_for_damage(strike: Strike) -> bool:
+    """Kill the node, if the shard can do without its files."""
+    scene = strike.scene
+    if "shard power failure" in scene.struck or not scene.promise.allow_damage(strike.node):
+        return False
+    # Later faults must take the same care as after that one.
+    scene.struck.add("lost files")
+    strike.node.kill()
+    return True
+
+
+def _last_file(node: SimulatedNode) -> tuple[str, bytes] | None:
+    """Return the path and the contents of the file to which a node appends."""
+    files = node.storage.files()
+    text = files.get(f"{_DIRECTORY}/{_NAME}.manifest")
+    for each in decode_manifest(_NAME, text).increments[-1:] if text else ():
+        return f"{_DIRECTORY}/{each.name}", files[f"{_DIRECTORY}/{each.name}"]
+    return None
