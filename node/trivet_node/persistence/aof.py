@@ -5,9 +5,9 @@
 Methods return effects. server/persistence/aof.py performs them in order, and reports each with done() or failed().
 Both return further effects, which come before the remaining ones. Every error of the disk goes through failed():
 
-    failed effect       appendfsync always      other policies
-    WRITE               EXIT                    the buffer stays; clients cannot write until a retry succeeds
-    SYNC, START_SYNC    EXIT                    clients cannot write until a sync succeeds; the files have a gap
+    failed effect       result
+    WRITE               the buffer stays; clients cannot write until a retry succeeds; see also unsaved_writes.py
+    SYNC, START_SYNC    clients cannot write until a sync succeeds; the files have a gap; with `always`, EXIT
     START_REWRITE       the old files stay; a rewrite that is needed is tried again, within a minute
     USE_SNAPSHOT        a rewrite writes the base file instead
 
@@ -26,6 +26,7 @@ from trivet_node.persistence.aof_history import AofHistory
 from trivet_node.persistence.aof_marks import TIME_LINE
 from trivet_node.persistence.aof_rewrites import Rewrites
 from trivet_node.persistence.aux_fields import NO_POINT
+from trivet_node.persistence.unsaved_writes import UnsavedWrites
 from trivet_wire.units import MS_PER_MINUTE, MS_PER_S
 
 OFF: Final = 0
@@ -117,6 +118,7 @@ class AofMachine:
         self.is_rewriting: bool = False
         self.rewrites: Rewrites = Rewrites()
         self.history: AofHistory = AofHistory()
+        self.unsaved: UnsavedWrites = UnsavedWrites()
         # Whether entries get times, and the last time in the file.
         self.is_timed: bool = False
         self.stamped_ms: i64 = 0
@@ -134,8 +136,15 @@ class AofMachine:
         return self.state == ON or (self.state == WAITS_FOR_BASE and self.is_rewriting)
 
     def error(self) -> str:
-        """Return why clients cannot write; empty if they can."""
+        """Return why the last write or sync has failed; empty if neither has."""
         return self._file.write_error or self._file.sync_error
+
+    def write_error(self) -> str:
+        return self._file.write_error
+
+    def refusal(self) -> str:
+        """Return why clients cannot write; empty if they can."""
+        return self.error() or self.unsaved.reason
 
     def has_gap(self) -> bool:
         return self._file.gap_until_rewrite != 0
@@ -376,8 +385,8 @@ class AofMachine:
             self._set_errors(file.write_error, reason)
             file.is_unsynced = True
             file.gap_until_rewrite = self.rewrites.number + 1
-        if self._config.appendfsync == ALWAYS:
-            # The changes are in memory, so clients could read what a restart would lose.
+        if self._config.appendfsync == ALWAYS and effect.kind != WRITE:
+            # Nobody knows which writes the disk has now, so clients could read what a restart would lose.
             self.buffer.clear()
             text = "Writes cannot be made durable, as the AOF fsync policy is 'always'. Exiting..."
             effects += [AofEffect(WARN, text), AofEffect(EXIT)]

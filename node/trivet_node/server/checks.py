@@ -109,7 +109,7 @@ def _derived_checks(server: Server) -> i64:
         | _bit(CHECK_STALE, is_stale and not config.replica_serve_stale_data)
         | _bit(CHECK_GOOD_REPLICAS, server.role.is_primary and _lacks_good_replicas(server))
         | _bit(CHECK_DISK, has_failed_save and config.stop_writes_on_bgsave_error)
-        | _bit(CHECK_AOF, server.aof.error() != "")
+        | _bit(CHECK_AOF, server.aof.refusal() != "")
         | _bit(CHECK_METRICS, server.monitoring.measures_commands())
         | _bit(CHECK_MONITORED, len(server.monitoring.monitors) != 0 or server.monitoring.witness is not None)
         | _bit(CHECK_PAUSED, server.pauses.kind != NOTHING)

@@ -1,6 +1,7 @@
 """The one place that decides when output may leave. The shell calls prepare() after commands, and then take().
 
 file        Writes are in the append-only file before any output leaves; on disk with `appendfsync always`.
+            If the disk refuses them, see persistence/full_disk.py.
 members     With synchronous replication, output waits for the members: see synchronous/machine/held_replies.py.
 absence     Without it, a primary of a cluster that was stopped during a burst withholds the replies, until
             the other nodes confirm that it still owns its slots. Otherwise it closes these clients.
@@ -8,7 +9,7 @@ absence     Without it, a primary of a cluster that was stopped during a burst w
 
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, GATED, WITHHELD, Client
 from trivet_node.server.cluster import holds_writes, owns_slots, send_publication
-from trivet_node.server.persistence import aof, aof_history
+from trivet_node.server.persistence import aof, aof_history, full_disk
 from trivet_node.server.replication import bookmarks, witnesses
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous.output_commit import end_burst, sort_output
@@ -22,6 +23,8 @@ def prepare(server: Server) -> None:
         aof_history.stamp(server)
     if server.aof.buffer:
         aof.flush(server)
+    if server.aof.buffer or server.aof.unsaved.reason or server.aof.unsaved.has_member_failed:
+        full_disk.follow(server)
     if server.replication.stated_write >= 0:
         witnesses.report_write(server)
     held = server.held_replies

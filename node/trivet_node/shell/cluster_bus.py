@@ -422,7 +422,7 @@ class ClusterBus(ClusterBusControl):
         text = encode_config(self._machine.state).encode()
         try:
             if durably:
-                self._nodes_conf.replace([text])
+                self._nodes_conf.replace_lines(text)
             else:
                 self._nodes_conf.update_lines(text)
         except OSError as error:

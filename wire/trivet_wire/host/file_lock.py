@@ -1,5 +1,7 @@
 """The lock that keeps two processes from using a file with the identity of one: nodes.conf, sentinel.conf."""
 
+import errno
+import os
 from collections.abc import Iterable
 from pathlib import Path
 from typing import BinaryIO, Final
@@ -74,7 +76,27 @@ class FileLock:
         is_overwritable = len(text) <= size <= _BLOCK_BYTES and self._disk.is_same(self._file, self.path)
         self._file.seek(0)
         if not is_overwritable or self._file.write(text.ljust(size, b"\n")) != size:
+            self.replace_lines(text)
+
+    def replace_lines(self, text: bytes) -> None:
+        """Do what replace() does for a text file in which empty lines mean nothing. Raises OSError.
+
+        A full disk has no block for a new file. Then a text of one block overwrites the old one: see update_lines().
+        """
+        try:
             self.replace([text])
+        except OSError as error:
+            size = max(len(text), self._disk.size(self._file))
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT) or size > _BLOCK_BYTES:
+                raise
+            if not self._disk.is_same(self._file, self.path):
+                raise
+            # Empty lines come first, so that a file that cannot grow keeps its meaning.
+            self._disk.write_all(self._file, [b"\n" * (size - self._file.seek(0, os.SEEK_END))])
+            self._file.seek(0)
+            self._disk.write_all(self._file, [text.ljust(size, b"\n")])
+            self._disk.sync(self._file)
+            self._disk.sync_directory(self.path.parent)
 
     def close(self) -> None:
         self._file.close()

@@ -88,6 +88,7 @@ def refusal(server: Server, client: Client, command: Command, arguments: list[by
             else None
         )
         or _refused_as_write(server, checks, command, flags)
+        or (_refused_as_unsaved(server, client, command, arguments) if checks & CHECK_AOF != 0 else None)
         or _refused_while_subscribed(client, command)
         or _refused_without_data(checks, flags)
         or _refused_while_busy(server, flags)
@@ -210,7 +211,17 @@ def _disk_error(server: Server, checks: i64) -> bytes:
     """Return the error while snapshots or the append-only file cannot be written."""
     if checks & CHECK_DISK != 0:
         return errors.MISCONFIGURED
-    return errors.aof_not_written(server.aof.error())
+    return errors.aof_not_written(server.aof.refusal())
+
+
+def _refused_as_unsaved(server: Server, client: Client, command: Command, arguments: list[bytes]) -> bytes | None:
+    """Refuse what would show writes that no disk has: their keys, and their receipts."""
+    unsaved = server.aof.unsaved
+    if unsaved.reason and (
+        command.name == "receipts|resume" or any(map(unsaved.may_have_changed, keys_of(client, command, arguments)))
+    ):
+        return errors.aof_not_written(unsaved.reason)
+    return None
 
 
 def refused_write(server: Server, checks: i64) -> bytes | None:
@@ -256,6 +267,8 @@ def _refused_while_suspended(server: Server, client: Client, command: Command, a
     reason = "The members of this shard do not acknowledge writes" if held.is_serving else held.reason
     if not reason or is_dataless(client, command, arguments):
         return None
+    if failure:
+        reason = f"This node cannot write its files: {failure}"
     return (b"MASTERDOWN " if server.cluster is None else b"CLUSTERDOWN ") + reason.encode()
 
 

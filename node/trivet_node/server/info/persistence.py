@@ -41,7 +41,7 @@ def persistence_info(server: Server) -> Fields:
         ("aof_last_bgrewrite_status", "ok" if aof.rewrites.last_succeeded else "err"),
         ("aof_rewrites", str(aof.rewrites.count)),
         ("aof_rewrites_consecutive_failures", str(aof.rewrites.failures)),
-        ("aof_last_write_status", "err" if aof.error() else "ok"),
+        ("aof_last_write_status", "err" if aof.refusal() else "ok"),
         ("aof_last_cow_size", str(aof.rewrites.last_copied_bytes)),
         *zero_fields("module_fork_in_progress module_fork_last_cow_size"),
         *_aof_fields(server),

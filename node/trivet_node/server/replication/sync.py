@@ -143,13 +143,15 @@ def replica_acknowledged(server: Server, replica: Replica, offset: int) -> None:
 
 def read_acknowledgement_options(server: Server, replica: Replica, offset: int, options: list[bytes]) -> None:
     """Handle the names and values after `REPLCONF ACK offset`. Like Redis, ignore unknown and invalid ones."""
-    member = ""
+    member = failed_member = ""
     asked_ms = -1
     lease_ms = 0
     for index in range(0, len(options) - 1, 2):
         name = options[index].upper()
         if name == b"MEMBER":
             member = options[index + 1].decode(errors="replace")
+        elif name == b"FAILED":
+            failed_member = options[index + 1].decode(errors="replace")
         elif name == b"FACK":
             replica.synced = max(replica.synced, parse_integer(options[index + 1]) or 0)
             unblock_satisfied_waits(server)
@@ -159,6 +161,8 @@ def read_acknowledgement_options(server: Server, replica: Replica, offset: int, 
             lease_ms = parse_integer(options[index + 1]) or 0
     if member:
         output_commit.member_acknowledged(server, replica, member, offset, (asked_ms, lease_ms))
+    elif failed_member:
+        output_commit.member_failed(server, replica, failed_member, (asked_ms, lease_ms))
 
 
 def start_snapshot_if_needed(server: Server) -> None:

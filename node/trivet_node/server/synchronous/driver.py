@@ -23,7 +23,7 @@ from trivet_node.server import cluster
 from trivet_node.server.connections.pause import PausedWait
 from trivet_node.server.execution import receipts
 from trivet_node.server.failover import failover, recovery, roles
-from trivet_node.server.persistence import aof
+from trivet_node.server.persistence import aof, full_disk
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
 from trivet_node.server.synchronous import facts, output_commit, state_file
@@ -93,6 +93,9 @@ def promote(server: Server, accepts_loss: bool = False) -> bool:
         raise CommandError(b"ERR The shard replicates synchronously, which needs 'appendonly yes'")
     if not accepts_loss:
         require_member(server)
+    if server.role.is_replica and (reason := full_disk.disk_error(server)):
+        # This node could not lead, and without its leases the primary could not even serve reads.
+        raise CommandError(f"MISCONF This node cannot write its files: {reason}".encode())
     server.synchronous.in_sync.request_promotion(accepts_loss)
     advance(server)
     return True

@@ -5,10 +5,11 @@
     end_burst()                   store, acknowledge, ask for leases, release output
     sort_output() let_pass()      which output of a client waits
 
-Two messages on the replication link carry the protocol. Neither counts for the offset, and servers that do not know
-the first one read it as a plain acknowledgement.
+Three messages on the replication link carry the protocol. None counts for the offset, and servers that do not know
+the first two read them as plain acknowledgements.
 
     REPLCONF ACK offset MEMBER name [ASKED time LEASE ms]     the replica's file has the offset; it grants a lease
+    REPLCONF ACK offset FAILED name ASKED time LEASE ms       the replica cannot write its file, but grants a lease
     REPLCONF LEASE time [SLOTS ledger]                        the primary asks a replica that has named itself
 """
 
@@ -167,6 +168,16 @@ def member_acknowledged(server: Server, replica: Replica, member: str, offset: i
         held.acknowledgements.receive(replica, offset, lease[0], lease[1], held.now_ms)
 
 
+def member_failed(server: Server, replica: Replica, member: str, lease: tuple[int, int]) -> None:
+    """Handle a member that cannot write. Unless this node has stopped writes too, it stays silent, and gets removed."""
+    held, unsaved = server.held_replies, server.aof.unsaved
+    progress = held.acknowledgements.progress.get(member)
+    if progress is not None and progress.replica is replica and member in held.acknowledgements.awaited:
+        unsaved.has_member_failed = True
+        if unsaved.safe_offset >= 0:
+            member_acknowledged(server, replica, member, progress.offset, lease)
+
+
 def lease_requested(server: Server, client: Client, asked_ms: int, ledger: str) -> None:
     """Handle REPLCONF LEASE, and remove it from the stream."""
     link = server.replication.primary_link
@@ -192,13 +203,20 @@ def _is_exempt(client: Client) -> bool:
 def _switch_on(server: Server) -> None:
     if not server.held_replies.is_on:
         _settle_output(server)
+        server.aof.unsaved.forget_offsets()
         server.held_replies.switch_on(server.replication.history.offset, server.stopwatch.clock.monotonic_ms())
 
 
 def _advance(server: Server) -> None:
     has_unstreamed_effects = server.call_depth != 0 and server.propagation.has_effects()
-    is_stored = aof.store(server, server.local_member.syncs_each_burst) and slot_ledger.update(server)
-    offset = server.replication.history.offset
+    is_stored = aof.store(server, server.local_member.syncs_each_burst)
+    offset, unsaved = server.replication.history.offset, server.aof.unsaved
+    if unsaved.safe_offset >= 0 and not server.aof.has_gap():
+        # Output shows nothing that was written after that offset.
+        offset, is_stored = unsaved.safe_offset, True
+    elif is_stored:
+        unsaved.stored_offset = offset
+    is_stored = is_stored and slot_ledger.update(server)
     now_ms = server.stopwatch.clock.monotonic_ms()
     for client in server.held_replies.advance(offset, is_stored, has_unstreamed_effects, now_ms):
         server.mark_pending(client)
@@ -247,13 +265,17 @@ def _acknowledge(server: Server, link: PrimaryLinkState) -> None:
     offset = replication.history.offset
     if client is None or (offset == link.stored_offset and link.lease_asked_ms < 0):
         return
-    if replication.divergence or not aof.store(server, member.syncs_each_burst):
+    if replication.divergence:
         return
-    request = [b"REPLCONF", b"ACK", b"%d" % offset, b"MEMBER", member.name.encode()]
+    is_stored = aof.store(server, member.syncs_each_burst)
+    if not is_stored and (link.lease_asked_ms < 0 or not server.aof.write_error() or server.aof.has_gap()):
+        return
+    request = [b"REPLCONF", b"ACK", b"%d" % offset, b"MEMBER" if is_stored else b"FAILED", member.name.encode()]
     if link.lease_asked_ms >= 0:
         member.grant_lease(server.stopwatch.clock.monotonic_ms())
         request += [b"ASKED", b"%d" % link.lease_asked_ms, b"LEASE", b"%d" % member.lease_ms]
-    link.stored_offset = offset
+    if is_stored:
+        link.stored_offset = offset
     link.lease_asked_ms = -1
     client.reply.raw(encode_command(request))
     server.mark_pending(client)

@@ -1,0 +1,115 @@
+"""With the defaults, a full disk stops writes, but neither the node nor reads. No client sees an unsaved write."""
+
+import errno
+
+import pytest
+
+from tests.simulation.operating import demand
+from tests.support.scripted_node import ScriptedWorld
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
+from trivet_deploy.servers.simulated_host.disk import HOME
+
+FULL = "MISCONF Errors writing to the AOF file: No space left on device"
+# Longer than any rest of a block.
+VALUE = "v" * 200
+
+
+@pytest.fixture
+def node():
+    world = ScriptedWorld()
+    node = world.start()
+    node.run("MSET kept 1 changed 1")
+    node.storage.write_error = errno.ENOSPC
+    yield node
+    world.close()
+
+
+def test_a_node_serves_the_keys_that_its_file_has(node):
+    writer = node.connect()
+    assert writer.send_request("SET", "changed", VALUE) == b""
+    assert node.run("GET kept") == b"1"
+    assert [node.run(line) for line in ("SET kept 2", "GET changed", "MGET kept changed")] == [FULL] * 3
+    assert node.first.run_all("MULTI\r\nGET changed\r\nEXEC")[1] == FULL
+    # The node starts on the full disk, too.
+    assert node.restart().run("MGET kept changed") == [b"1", b"1"]
+
+
+def test_writes_go_on_when_the_disk_has_room(node):
+    node.connect().send_request("SET", "changed", VALUE)
+    node.storage.write_error = 0
+    node.world.run(1500)
+    assert [node.run("SET kept 2"), node.run("GET changed")] == [b"OK", VALUE.encode()]
+    node.lose_power(loses_all_unsynced=True)
+    assert node.restart().run("MGET kept changed") == [b"2", VALUE.encode()]
+
+
+def test_an_unsaved_flushall_hides_all_keys(node):
+    assert node.connect().send(f"SET other {VALUE}\r\nflushAll\r\n") == b""
+    assert node.run("GET kept") == FULL
+
+
+def test_the_receipt_of_an_unsaved_write_waits_for_the_disk(node):
+    node.storage.write_error = 0
+    writer = node.connect()
+    session = writer.run("RECEIPTS OPEN")
+    node.storage.write_error = errno.ENOSPC
+    assert writer.send_request("SET", "changed", VALUE) == b""
+    assert node.call("RECEIPTS", "RESUME", session, 0, 1) == FULL
+    node.storage.write_error = 0
+    node.world.run(1500)
+    assert node.call("RECEIPTS", "RESUME", session, 0, 1) == [1, [b"+OK\r\n"]]
+
+
+def fill(servers, error=errno.ENOSPC):
+    for server in servers:
+        server.storage.write_error = error
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("shards", [0, 3])
+@pytest.mark.parametrize(("mode", "first"), [("async", "primary"), ("sync", "primary"), ("sync", "replica")])
+def test_a_shard_on_one_full_disk_serves_reads(simulate, shards, mode, first):
+    system = simulate(Deployment(shards, mode=mode, appendfsync="always"))
+    primary = system.nodes[0]
+    demand(system, primary, "MSET", "{b}kept", 1, "{b}changed", 1)
+    system.world.run(DOWN_AFTER_MS)
+    fill(each for each in system.servers if each is not primary or first == "primary")
+    write = system.ask(primary, "SET", "{b}changed", VALUE)
+    # If the replica is the first, the primary's file has had room for this write.
+    system.world.run(2)
+    fill([primary])
+    system.world.run(1000)
+    for _ in range(4):
+        assert system.call(primary, "GET", "{b}kept") == b"1"
+        assert str(system.call(primary, "SET", "{b}kept", 2)) == str(system.call(primary, "GET", "{b}changed")) == FULL
+        system.world.run(4 * DOWN_AFTER_MS)
+    assert write.value != b"OK"
+    assert all(server.is_up for server in system.servers)
+    fill(system.servers, 0)
+    system.world.run(2000)
+    system.wait_until_whole()
+    (primary,) = [each for each in system.shards[0] if each.is_primary]
+    assert system.call(primary, "INCR", "{b}kept") == 2
+
+
+@pytest.mark.long
+def test_a_replica_with_a_full_disk_of_its_own_is_removed(simulate):
+    system = simulate(Deployment(appendfsync="always"))
+    primary, replica = system.nodes
+    fill([replica])
+    assert system.call(primary, "SET", "k", VALUE, limit_ms=5 * DOWN_AFTER_MS) == b"OK"
+    assert replica.is_up
+
+
+@pytest.mark.long
+def test_a_node_of_a_cluster_saves_its_file_on_a_full_disk(simulate):
+    system = simulate(Deployment(3, sentinels=0, mode="async", appendfsync="always"))
+    primary = system.nodes[0]
+    demand(system, primary, "SET", "b", 1)
+    # A real file has the rest of its block.
+    primary.storage.find(HOME / "nodes.conf").data += b"\n" * 100
+    fill([primary])
+    demand(system, primary, "CLUSTER", "DELSLOTS", 0)
+    demand(system, primary, "CLUSTER", "SAVECONFIG")
+    primary.lose_power(loses_all_unsynced=True)
+    assert b" connected 1-" in primary.storage.files()["nodes.conf"]
