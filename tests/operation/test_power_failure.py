@@ -1,0 +1,100 @@
+"""A power failure of the one machine of `trivet up`, on a real file system.
+
+A copy of the image of a mounted ext4 has only what has reached the disk. The rest is in the cache of the mount.
+"""
+
+import contextlib
+import itertools
+import os
+import signal
+import subprocess
+import threading
+
+import psutil
+import pytest
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+from tests.support.forked_commands import run_forked
+from tests.support.processes import HOST, free_ports, wait_until
+from trivet_deploy.servers.launcher import state
+from trivet_deploy.servers.supervisor.processes import running_since
+
+pytestmark = [pytest.mark.long, pytest.mark.needs("mkfs.ext4", "mount", "umount")]
+
+WRITERS = 4
+WRITES = 400
+TIMEOUT_S = 120
+
+
+@contextlib.contextmanager
+def mounted(image, place):
+    # Without this option, ext4 would commit its journal by itself every five seconds.
+    done = subprocess.run(["mount", "-o", "loop,commit=600", image, place], capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        pytest.skip(f"this user cannot mount an image: {done.stderr}")
+    try:
+        yield
+    finally:
+        kill_servers(place / "cluster")
+        subprocess.run(["umount", "--lazy", place], check=True)
+
+
+def kill_servers(folder):
+    """Stop all servers before any ends, so that none reacts to the end of another."""
+    saved = state.load(folder)
+    pids = [] if saved is None else [each.pid for each in saved.processes.values()]
+    servers = [
+        each for each in psutil.process_iter(["cwd"]) if each.pid in pids and str(folder) in str(each.info["cwd"])
+    ]
+    for number, server in itertools.product((signal.SIGSTOP, signal.SIGKILL), servers):
+        server.send_signal(number)
+    wait_until(lambda: not any(running_since(each.pid) for each in servers), TIMEOUT_S, "the servers have ended")
+    return len(servers)
+
+
+def up(folder, port):
+    done = run_forked("up", "--detach", "--dir", folder, "--port", str(port), "--sentinel-port", str(port + 6))
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def write(port, name, acknowledged, has_failed):
+    with contextlib.suppress(redis.RedisError, redis.exceptions.RedisClusterException), client_of(port) as client:
+        for number in itertools.takewhile(lambda _: not has_failed.is_set(), itertools.count()):
+            client.set(f"{name}:{number}", number)
+            acknowledged[f"{name}:{number}"] = b"%d" % number
+
+
+def client_of(port):
+    return redis.RedisCluster(HOST, port, socket_timeout=TIMEOUT_S, retry=Retry(NoBackoff(), 0))
+
+
+def test_a_plain_cluster_loses_no_acknowledged_write(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    image, copy, place = tmp_path / "disk.img", tmp_path / "copy.img", tmp_path / "mount"
+    folder, port = place / "cluster", free_ports(9)
+    place.mkdir()
+    image.touch()
+    os.truncate(image, 64 << 20)
+    subprocess.run(["mkfs.ext4", "-q", "-b", "4096", image], check=True)
+    acknowledged, has_failed = {}, threading.Event()
+    with mounted(image, place):
+        up(folder, port)
+        writers = [threading.Thread(target=write, args=(port, n, acknowledged, has_failed)) for n in range(WRITERS)]
+        for writer in writers:
+            writer.start()
+        try:
+            wait_until(lambda: len(acknowledged) >= WRITES, TIMEOUT_S, "enough writes are acknowledged")
+            (place / "unsynced").write_text("only in the cache")
+            assert kill_servers(folder) == 9
+            subprocess.run(["cp", image, copy], check=True)
+        finally:
+            has_failed.set()
+    for writer in writers:
+        writer.join()
+    with mounted(copy, place):
+        assert not (place / "unsynced").exists() or (place / "unsynced").read_text() != "only in the cache"
+        up(folder, port)
+        with client_of(port) as client:
+            assert {key: client.get(key) for key in acknowledged} == acknowledged
