@@ -205,6 +205,9 @@ class SnapshotControl:
         """Open the snapshot on disk for reading. Raises OSError."""
         raise NotImplementedError
 
+    def follow_aof(self) -> None:
+        """Record for the next start whether the append-only file gets all writes, and so is newer than the snapshot."""
+
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class AofControl:

@@ -20,16 +20,23 @@ def remember_snapshot(disk: Disk, server: Server, snapshot: Path) -> None:
     """Call this after a shutdown. Do nothing if the next start would serve a backup, or never overwrite it."""
     if server.config.save and (server.config.appendonly or server.replication.backlog is not None):
         with contextlib.suppress(OSError):
-            disk.replace_file(_note_path(snapshot), [_fingerprint(disk, snapshot)], durably=False)
+            disk.replace_file(_note_path(snapshot), [fingerprint(disk, snapshot)], durably=False)
 
 
 def take_note(disk: Disk, snapshot: Path) -> bool:
     """Delete the note of the last shutdown. Return whether it proves that the snapshot was replaced."""
-    note = _note_path(snapshot)
+    is_backup = is_replaced(disk, snapshot)
     try:
-        remembered = disk.read(note)
-        disk.delete(note)
-        current = _fingerprint(disk, snapshot)
+        disk.delete(_note_path(snapshot))
+    except OSError:
+        return False
+    return is_backup
+
+
+def is_replaced(disk: Disk, snapshot: Path) -> bool:
+    try:
+        remembered = disk.read(_note_path(snapshot))
+        current = fingerprint(disk, snapshot)
     except OSError:
         return False
     # A power failure can leave a part of the note.
@@ -40,7 +47,7 @@ def _note_path(snapshot: Path) -> Path:
     return snapshot.with_name(f"{snapshot.name}.last")
 
 
-def _fingerprint(disk: Disk, snapshot: Path) -> bytes:
+def fingerprint(disk: Disk, snapshot: Path) -> bytes:
     with disk.open(snapshot, "rb") as file:
         head = file.read(_END_BYTES)
         file.seek(max(0, disk.size(file) - _END_BYTES))

@@ -29,6 +29,18 @@ class NodeConfig(ConfigControl):
         self._reactor = reactor
         self._process = process
         self._tls = tls
+        self._claimed_snapshots: set[Path] = set()
+
+    def claim_snapshot(self) -> str:
+        """Keep other nodes from loading or replacing this node's snapshot. Return an error text, or an empty string.
+
+        That also holds without save points, because each node loads the file, and SAVE writes it.
+        """
+        path = self._disk.absolute(self._config.dbfilename)
+        if path not in self._claimed_snapshots and self._disk.claim_shared(path):
+            return f"another node uses {path}. Give each node its own dir"
+        self._claimed_snapshots.add(path)
+        return ""
 
     def rewrite_file(self, every: bool = False) -> str:
         path = Path(self._config.config_file)
@@ -63,7 +75,12 @@ class NodeConfig(ConfigControl):
         if refusal is not None:
             return refusal
         # The steps that can fail, by the prefixes of their attributes. Each returns an error text or "".
-        steps = {"dir": self._enter_directory, "tls_": self._load_tls, "test_clock": self._move_clock}
+        steps = {
+            "dir": self._enter_directory,
+            "dbfilename": self.claim_snapshot,
+            "tls_": self._load_tls,
+            "test_clock": self._move_clock,
+        }
         for prefix, step in steps.items():
             causes = [attribute for attribute in attributes if attribute.startswith(prefix)]
             if causes and (failure := step()):
@@ -77,7 +94,7 @@ class NodeConfig(ConfigControl):
         except OSError as error:
             return error.strerror or str(error)
         self._config.dir = str(self._disk.absolute("."))
-        return ""
+        return self.claim_snapshot()
 
     def _move_clock(self) -> str:
         if self._config.test_clock_offset_ms != 0 and not self._config.enable_test_clock:

@@ -2,7 +2,6 @@
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from pathlib import Path
 from random import Random
 
 from trivet_node.cluster.config_file import ConfigFileError
@@ -60,7 +59,7 @@ class Node:
         self._background = background = BackgroundWork(host, server.stay_alive)
         saver = KeyspaceSaver(process, server, background)
         drivers.sockets = self.reactor = reactor = Reactor(host, engine)
-        drivers.config = NodeConfig(server, reactor, process, tls)
+        drivers.config = self._settings = NodeConfig(server, reactor, process, tls)
         drivers.snapshots = self._snapshots = Snapshots(host, server, reactor, saver, tls)
         drivers.aof = self._aof = AofFiles(host, server, reactor, saver)
         drivers.primary_link = self._primary_link = PrimaryLink(host, engine, reactor, tls)
@@ -74,7 +73,7 @@ class Node:
         self._starting_drivers = 0
 
     def listen(self) -> bool:
-        """Open the sockets for clients. Return whether that succeeded; the log has the reason if not."""
+        """Open the sockets for clients, and claim the snapshot. Return False if that fails; the log has the reason."""
         log = self.server.log
         try:
             self._tls.load()
@@ -88,11 +87,9 @@ class Node:
             # Redis' test suite waits for this line, and then tries another port.
             log.warning(f"Failed listening on port {self.config.port} (TCP), aborting.")
             return False
-        # Redis lets two nodes save to the same file, and says nothing.
-        path = Path(self.config.dir, self.config.dbfilename)
-        if self.config.save and self._host.disk.claim_shared(path):
-            log.warning(f"WARNING: another node saves to {path}, too. Each overwrites the other's snapshot.")
-        return True
+        if refusal := self._settings.claim_snapshot():
+            log.warning(f"Cannot start: {refusal}.")
+        return not refusal
 
     async def run(self) -> int:
         """Serve until a shutdown is requested. Return the exit status of the process; the log has the reason of 1."""
@@ -136,7 +133,9 @@ class Node:
             nursery.start_soon(bus.run)
         with self._host.cancel_scope() as loading:
             nursery.start_soon(self._cancel_at_end, loading)
-            if not await load_dataset(self._host, server, self._snapshots.path(), self._aof):
+            if not await load_dataset(
+                self._host, server, self._snapshots.path(), self._aof, self._snapshots.newer_file
+            ):
                 return False
         if loading.cancelled_caught:
             return True

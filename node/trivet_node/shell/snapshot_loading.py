@@ -21,7 +21,7 @@ from trivet_node.shell import backups
 from trivet_node.shell.aof import AofFiles
 from trivet_node.shell.foreign_keys import keep_foreign_keys
 from trivet_node.shell.in_sync import state_file_name
-from trivet_node.shell.replaced_data import ReplacedFiles
+from trivet_node.shell.newer_file import NewerFile
 from trivet_node.shell.saving import delay_s
 from trivet_wire.host.host import Host
 
@@ -32,8 +32,8 @@ _SLOW_KEYS_PER_STEP: Final = 10
 _LOG_EVERY_S: Final = 5.0
 
 
-async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles) -> bool:
-    """Load the append-only file if it is on, else the snapshot `path`. Return False if that fails.
+async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles, newer: NewerFile) -> bool:
+    """Load the append-only file or the snapshot `path`, as `newer` decides. Return False if that fails.
 
     If the append-only file is on but there is none yet, it begins with the snapshot.
     """
@@ -42,10 +42,14 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles) ->
     started_s = host.monotonic_s()
     reader = None
     try:
-        has_files = server.config.appendonly and await aof.load()
+        is_snapshot_newer = newer.is_snapshot()
+        has_files = not is_snapshot_newer and await aof.load()
         if not has_files:
             reader = await _load_file(host, server, path)
         if server.config.appendonly:
+            if is_snapshot_newer:
+                newer.set_aside()
+                await aof.load()
             await aof.open(path)
     except AofError as error:
         server.log.warning(str(error))
@@ -93,9 +97,7 @@ def _guard_backup(host: Host, server: Server, path: Path, *, is_loaded: bool) ->
     if is_loaded:
         server.replication.has_loaded_backup = is_backup
     elif host.disk.is_file(path):
-        server.log.notice(f"{path} was not loaded, because the append-only file has priority")
-        if is_backup and server.config.replica_replaced_files > 0:
-            ReplacedFiles(host, server).keep_backup(path)
+        server.log.notice(f"{path} was not loaded, because the append-only file has all its writes")
 
 
 def _resume(server: Server, point: HistoryPoint | None, files: LoadedFiles) -> bool:

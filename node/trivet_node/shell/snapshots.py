@@ -15,6 +15,7 @@ from trivet_node.server.persistence.snapshots import background_save_ended
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import Server
 from trivet_node.shell import backups
+from trivet_node.shell.newer_file import NewerFile
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.replica_snapshots import ReplicaSnapshots
 from trivet_node.shell.saving import BACKGROUND_SAVING, SYNC_EVERY_BYTES, KeyspaceSaver, Saving
@@ -37,6 +38,9 @@ class Snapshots(SnapshotControl):
         self.reactor = reactor
         self._saver = saver
         self._for_replicas = ReplicaSnapshots(host, server, reactor, saver, tls)
+        self.newer_file = NewerFile(host, server)
+        # Whether the latest save() has succeeded.
+        self._has_saved = False
         self._background_save: Saving | None = None
         self._nursery: Nursery | None = None
 
@@ -48,6 +52,11 @@ class Snapshots(SnapshotControl):
         finally:
             if self.server.shutdown.state == FINISHED:
                 backups.remember_snapshot(self._disk, self.server, self.path())
+                if self._has_saved and self.server.shutdown.saves(bool(self.server.config.save)):
+                    self.newer_file.stopped_with_snapshot()
+
+    def follow_aof(self) -> None:
+        self.newer_file.follow_state()
 
     def path(self) -> Path:
         return Path(self.server.config.dbfilename)
@@ -56,6 +65,8 @@ class Snapshots(SnapshotControl):
         return self._disk.open(self.path(), "rb")
 
     def save(self) -> bool:
+        self._has_saved = False
+        self.newer_file.save_begins()
         try:
             sync_every_bytes = SYNC_EVERY_BYTES if self.server.config.rdb_save_incremental_fsync else 0
             with (
@@ -66,6 +77,8 @@ class Snapshots(SnapshotControl):
         except OSError as error:
             self.server.log.warning(f"Error trying to save the DB: {error.strerror}")
             return False
+        self.newer_file.saved()
+        self._has_saved = True
         self.server.log.notice("DB saved on disk")
         return True
 
@@ -83,6 +96,7 @@ class Snapshots(SnapshotControl):
     def start_background_save(self) -> bool:
         if self._nursery is None or self._background_save is not None:
             return False
+        self.newer_file.save_begins()
         path = self.path()
         config = self.server.config
         self._background_save = self._saver.start(
@@ -114,5 +128,7 @@ class Snapshots(SnapshotControl):
             self._disk.delete_in_background(temporary_path(path, saving.child.pid))
             self.server.stopwatch.record_event_since(latency.UNLINK, started_us)
         self._background_save = None
+        if succeeded:
+            self.newer_file.saved()
         background_save_ended(self.server, succeeded)
         self.reactor.flush_pending()

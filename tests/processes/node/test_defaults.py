@@ -1,10 +1,12 @@
 """What a node without any settings does with its directory."""
 
+import os
 import sys
+import time
 
 import pytest
 
-from tests.support.processes import HOST, ForkedServer, free_port
+from tests.support.processes import HOST, ForkedServer, free_port, wait_until
 
 
 def plain_node(directory, *options):
@@ -35,3 +37,66 @@ def test_a_directory_with_only_a_snapshot_opens_whole(tmp_path):
         node.kill()
         node.start()
         assert node.call("MGET", "old", "new") == [b"1", b"2"]
+
+
+def age_as_of_redis(directory):
+    """Let the append-only file look as Redis or an earlier release would have left it an hour ago."""
+    (directory / "appendonlydir/appendonly.aof.snapshot").unlink()
+    for path in (directory / "appendonlydir").iterdir():
+        os.utime(path, (time.time() - 3600,) * 2)
+
+
+@pytest.mark.long
+def test_an_old_append_only_file_of_redis_does_not_hide_the_snapshot(tmp_path):
+    for options, value in (((), "old"), (("--appendonly", "no"), "new")):
+        with plain_node(tmp_path, *options) as node:
+            node.start()
+            assert node.call("SET", "k", value) == b"OK"
+            assert node.stop() == 0
+    age_as_of_redis(tmp_path)
+    with plain_node(tmp_path) as node:
+        node.start()
+        assert node.call("GET", "k") == b"new"
+
+
+@pytest.mark.long
+def test_a_newer_append_only_file_of_redis_is_not_dropped(tmp_path):
+    with plain_node(tmp_path) as node:
+        node.start()
+        assert [node.call("SAVE"), node.call("SET", "k", "new")] == [b"OK", b"OK"]
+    age_as_of_redis(tmp_path)
+    os.utime(tmp_path / "dump.rdb", (1, 1))
+    with pytest.raises(RuntimeError, match=r"appendonlydir may have writes that .*dump.rdb lacks"):
+        plain_node(tmp_path, "--appendonly", "no").start()
+    with plain_node(tmp_path) as node:
+        node.start()
+        assert node.call("GET", "k") == b"new"
+
+
+@pytest.mark.long
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the locks")
+def test_nodes_share_a_directory_only_with_files_of_their_own(tmp_path):
+    protected = ("--enable-protected-configs", "yes")
+    with plain_node(tmp_path) as first:
+        first.start()
+        for options, file in (((), "dump.rdb"), (("--save", ""), "dump.rdb"), (("--dbfilename", "b.rdb"), "manifest")):
+            first.log_path.write_text("")
+            with pytest.raises(RuntimeError, match=f"nother node uses .*{file}"):
+                plain_node(tmp_path, *options).start()
+        with plain_node(tmp_path, "--dbfilename", "b.rdb", "--appendfilename", "b.aof", *protected) as second:
+            second.start()
+            assert "another node uses" in str(second.call("CONFIG", "SET", "dbfilename", "dump.rdb"))
+            first.kill()
+            first.start()
+
+
+@pytest.mark.long
+def test_only_the_owner_reads_the_data(tmp_path):
+    with plain_node(tmp_path, "--cluster-enabled", "yes") as node:
+        node.start()
+        assert node.call("BGSAVE") == b"Background saving started"
+        wait_until((tmp_path / "dump.rdb").exists, 30, "the snapshot is there")
+        assert node.stop() == 0
+    modes = {path.name: path.stat().st_mode & 0o777 for path in tmp_path.rglob("*") if path.is_file()}
+    assert {"dump.rdb", "nodes.conf", "appendonly.aof.1.incr.aof"} < set(modes)
+    assert {name for name, mode in modes.items() if mode != 0o600} <= {node.log_path.name}

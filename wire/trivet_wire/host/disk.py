@@ -97,6 +97,10 @@ class Disk(ABC):
         """Claim `path`, which need not exist, until this process ends. Return whether another one claims it as well."""
         return False
 
+    def modified_s(self, path: Path) -> float:
+        """Return when a file was last written, in Unix seconds; 0 if the disk keeps no times."""
+        return 0.0
+
     def keep_permissions(self, file: BinaryIO, path: Path) -> None:  # noqa: B027 (a disk need not have permissions)
         """Give a new file the permissions of the file at `path`, if there is one."""
 

@@ -14,7 +14,8 @@ from trivet_wire.host.disk import Disk, Space, temporary_path
 from trivet_wire.process import linux, portable
 from trivet_wire.process.imports import enter_data_directory
 
-_NEW_FILE_MODE: Final = 0o644
+# Data files have the values of all users, and configurations have passwords.
+_NEW_FILE_MODE: Final = 0o600
 
 
 class SystemDisk(Disk):
@@ -81,6 +82,9 @@ class SystemDisk(Disk):
 
     def size(self, file: Path | BinaryIO) -> int:
         return _status(file).st_size
+
+    def modified_s(self, path: Path) -> float:
+        return path.stat().st_mtime
 
     def is_same(self, file: Path | BinaryIO, path: Path) -> bool:
         try:

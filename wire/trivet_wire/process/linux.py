@@ -174,12 +174,16 @@ def set_pipe_size(fd: int, size_bytes: int) -> None:
 
 
 def share_byte(fd: int, byte: int) -> bool:
-    """Hold a shared lock on a byte until `fd` is closed. Return whether somebody else has it too. Raises OSError."""
+    """Lock a byte until `fd` is closed, unless somebody else has. Return whether somebody has. Raises OSError."""
     _require_linux()
     fcntl.fcntl(fd, fcntl.F_OFD_SETLK, struct.pack(_FLOCK, fcntl.F_RDLCK, os.SEEK_SET, byte, 1, 0))
     # The kernel answers with a lock of another process that would prevent an exclusive one, or with F_UNLCK.
     obstacle = fcntl.fcntl(fd, fcntl.F_OFD_GETLK, struct.pack(_FLOCK, fcntl.F_WRLCK, os.SEEK_SET, byte, 1, 0))
-    return int(struct.unpack(_FLOCK, obstacle)[0]) != fcntl.F_UNLCK
+    is_taken = int(struct.unpack(_FLOCK, obstacle)[0]) != fcntl.F_UNLCK
+    if is_taken:
+        # A claim that has failed must not refuse the owner at its next start.
+        fcntl.fcntl(fd, fcntl.F_OFD_SETLK, struct.pack(_FLOCK, fcntl.F_UNLCK, os.SEEK_SET, byte, 1, 0))
+    return is_taken
 
 
 # Memory.

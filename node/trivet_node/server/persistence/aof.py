@@ -56,7 +56,7 @@ _REWRITE_ENDED: Final = declare_step("rewrite: the new base is in use")
 def _carry_out(server: Server, effects: list[AofEffect]) -> None:
     """Perform effects in order. What follows from the result of one comes before the next one.
 
-    So with `appendfsync always`, a write is on disk when this returns, or the process has ended.
+    So with `appendfsync always`, a write is on disk when this returns, or is still in the buffer.
     """
     aof = server.aof
     for effect in effects:
@@ -127,6 +127,7 @@ def store(server: Server, on_disk: bool) -> bool:
 def started(server: Server, size_bytes: int, base_bytes: int) -> None:
     """Record that the files are loaded and open. Their size is `size_bytes`, that of the base file `base_bytes`."""
     _carry_out(server, server.aof.opened(size_bytes, base_bytes))
+    server.drivers.snapshots.follow_aof()
 
 
 def record_point(server: Server, is_final: bool = False) -> None:
@@ -196,6 +197,7 @@ def rewrite_ended(server: Server, succeeded: bool, size_bytes: int = 0, copied_b
     """Record the end of a rewrite. `size_bytes` is the size of the files, `copied_bytes` the memory that it needed."""
     _carry_out(server, server.aof.rewrite_ended(succeeded, size_bytes, copied_bytes, server.monotonic_ms))
     if succeeded:
+        server.drivers.snapshots.follow_aof()
         server.reach(_REWRITE_ENDED)
 
 
@@ -233,6 +235,7 @@ def switch_off(server: Server) -> None:
     aof_history.end(server, aof_marks.SETTING)
     flush_and_sync(server)
     _carry_out(server, server.aof.close())
+    server.drivers.snapshots.follow_aof()
     if server.replication.backlog is not None:
         # Only the file named the history.
         server.snapshots.history_started()

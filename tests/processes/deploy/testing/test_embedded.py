@@ -118,7 +118,7 @@ def test_other_files_do_not_keep_an_old_append_only_file(tmp_path):
         assert client.get("k") == b"1"
 
 
-def test_a_snapshot_that_is_newer_than_the_append_only_file_is_kept(tmp_path):
+def test_a_snapshot_that_is_newer_than_the_append_only_file_is_read(tmp_path):
     with opened(tmp_path / "data") as client:
         client.set("k", "old")
         shutil.copytree(tmp_path / "data/appendonlydir", tmp_path / "old")
@@ -126,12 +126,6 @@ def test_a_snapshot_that_is_newer_than_the_append_only_file_is_kept(tmp_path):
     for file in (tmp_path / "old").iterdir():
         os.utime(file, (1, 1))
     (tmp_path / "old").rename(tmp_path / "data/appendonlydir")
-    with embedded(tmp_path / "data") as store:
-        (kept,) = (tmp_path / "data").glob("replaced-*.rdb")
-        assert f"It is kept as {kept.name}" in store.log()
-    with opened(tmp_path / "data") as client:
-        assert client.get("k") == b"old"
-    kept.replace(tmp_path / "data/dump.rdb")
     with opened(tmp_path / "data") as client:
         assert client.get("k") == b"new"
 

@@ -137,6 +137,9 @@ def test_after_a_crash_a_snapshot_that_is_overwritten_in_place_spoils_no_write(t
         client.incr("k")
         client.shutdown(nosave=True)
     (tmp_path / "dump.rdb").write_bytes(b"another program's")
+    with pytest.raises(LocalServerError, match=r"dump\.rdb is not the snapshot.*appendonlydir"):
+        stored(tmp_path)
+    (tmp_path / "dump.rdb").unlink()
     assert stored(tmp_path) == b"2"
 
 
@@ -189,16 +192,15 @@ def test_a_store_in_memory_does_not_give_up_its_port():
         assert call(store.port, "GET", "k") == b"1"
 
 
-def test_files_get_the_umask_of_the_moment_of_opening(tmp_path):
-    with embedded(tmp_path / "open"):
-        before = os.umask(0o077)
-        try:
-            store = embedded(tmp_path / "secret")
-        finally:
-            os.umask(before)
-        store.close()
-    modes = [(tmp_path / name).stat().st_mode & 0o777 for name in ("secret", "secret/dump.rdb", "open/dump.rdb")]
-    assert modes == [0o700, 0o600, 0o644 & ~before]
+def test_only_the_owner_reads_the_files(tmp_path):
+    before = os.umask(0o022)
+    try:
+        with embedded(tmp_path / "data"):
+            modes = {path.stat().st_mode & 0o777 for path in (tmp_path / "data/appendonlydir").iterdir()}
+    finally:
+        os.umask(before)
+    assert modes == {0o600}
+    assert [(tmp_path / name).stat().st_mode & 0o777 for name in ("data", "data/dump.rdb")] == [0o700, 0o600]
 
 
 @pytest.mark.long

@@ -199,11 +199,3 @@ def test_debug_restart_keeps_nodes_conf(tmp_path: Path) -> None:
             node.call("DEBUG", "RESTART")
         wait_until(lambda: node.call("CLUSTER", "MYID") == my_id, 60, "the node runs again")
         wait_until(lambda: node.log().count("Ready to accept connections") == 2, 60, "the node is ready")
-
-
-def test_nodes_that_save_to_one_snapshot_are_warned(tmp_path: Path) -> None:
-    with start_trivet_node(tmp_path, "--save", "3600 1") as node:
-        assert "another node saves" not in node.log()
-        for options, is_warned in ((("--save", "3600 1"), True), ((), False)):
-            with start_trivet_node(tmp_path, "--dir", str(node.directory), *options) as second:
-                assert ("another node saves" in second.log()) is is_warned

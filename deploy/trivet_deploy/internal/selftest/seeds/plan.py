@@ -24,7 +24,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.internal.selftest.load.driver import choose_workloads
-from trivet_deploy.internal.selftest.seeds import actions, day, faults, much_data, stored_files
+from trivet_deploy.internal.selftest.seeds import actions, day, faults, much_data, stored_files, wrong_starts
 from trivet_deploy.internal.selftest.seeds.heavy_work import WORKS
 from trivet_deploy.internal.selftest.seeds.idle_shard import ABSENCES
 from trivet_deploy.internal.selftest.seeds.strike import Strike
@@ -55,6 +55,8 @@ _WEIGHTS: Final[dict[Effect, tuple[int, int]]] = {
     stored_files.zeros_at_the_end: (2, 1),
     stored_files.flipped_bit: (2, 0),
     stored_files.older_copy: (2, 0),
+    wrong_starts.dropped_append_only_file: (1, 0),
+    wrong_starts.misplaced_snapshot: (1, 0),
     faults.bad_disk: (2, 1),
     much_data.slow_fsyncs: (1, 1),
     faults.clock_step: (2, 0),

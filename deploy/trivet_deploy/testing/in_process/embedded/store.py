@@ -123,10 +123,10 @@ def embedded(
     a store in memory with the same `port`.
 
     A store that ends normally leaves `dump.rdb`, which `trivet node --dir` opens too. After `kill -9` or SHUTDOWN, the
-    acknowledged writes are in an append-only file, for which a node needs `--appendonly yes`. If there are both, this
-    function reads the append-only file, and keeps a newer snapshot as `replaced-*.rdb`. It changes nothing if another
-    program uses the directory or a file is damaged. A store follows its directory if you rename it. If you delete its
-    files, the next call begins an empty store.
+    acknowledged writes are in an append-only file, which such a node also reads. If there are both, this function
+    reads the newer one, or raises an error that names both. It changes nothing if another program uses the directory
+    or a file is damaged. Only their owner can read the files. A store follows its directory if you rename it. If you
+    delete its files, the next call begins an empty store.
 
     All embedded servers, also those of fixtures, have these limits:
 

@@ -40,7 +40,7 @@ class DirectoryDisk(SystemDisk):
         try:
             with RUNNING:
                 os.umask(umask)
-                self.path.mkdir(parents=True, exist_ok=True)
+                self.path.mkdir(0o700, parents=True, exist_ok=True)
             self._directories.append(super().hold_directory(self.path))
             self._lock()
         except OSError as error:
@@ -155,6 +155,9 @@ class DirectoryDisk(SystemDisk):
 
     def size(self, file: Path | BinaryIO) -> int:
         return super().size(self._found(file))
+
+    def modified_s(self, path: Path) -> float:
+        return super().modified_s(self._at(path))
 
     def is_same(self, file: Path | BinaryIO, path: Path) -> bool:
         if isinstance(file, Path) and self._at(file) == self.shared_base:

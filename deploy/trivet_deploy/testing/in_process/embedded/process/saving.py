@@ -35,7 +35,7 @@ from trivet_wire.process.files import sync_directory
 
 # For so long the end waits for a script that has written, and so cannot be killed.
 _SCRIPT_WAIT_S: Final = 15.0
-_PART: Final = r"\.\d+\.(base\.rdb|base\.aof|incr\.aof)"
+_PART: Final = r"\.(\d+\.(base\.rdb|base\.aof|incr\.aof)|snapshot)"
 _COPY_BYTES: Final = 1024 * 1024
 
 
@@ -58,8 +58,6 @@ class _Node(GroupNode):
         if self.disk.claim_shared(Path(config.dbfilename)):
             raise LocalServerError(f"a node saves its data in {self.disk.path}; end that node first")
         with self.disk.entered():
-            if kept := _keep_newer_snapshot(config):
-                host.log("warning", f"The append-only file is read, but the snapshot is newer. It is kept as {kept}")
             self.shared_base = self.disk.shared_base = _share_snapshot(self.disk, config)
         return config
 
@@ -200,27 +198,12 @@ class StoreBackend(ThreadBackend):
 
 
 def _append_only_files(config: Config) -> list[Path]:
-    """Return the manifest and the parts. Other files, such as a cut-off end that was kept, are left out."""
+    """Return the manifest, the parts and the note. Other files, such as a cut-off end that was kept, are left out."""
     folder, name = Path(config.appenddirname), config.appendfilename
     manifest = folder / f"{name}.manifest"
     if not manifest.is_file():
         return []
     return [manifest, *(each for each in folder.iterdir() if re.fullmatch(re.escape(name) + _PART, each.name))]
-
-
-def _keep_newer_snapshot(config: Config) -> Path | None:
-    """Give the snapshot a second name if it may have writes that the append-only file lacks. Return that name."""
-    snapshot, files = Path(config.dbfilename), _append_only_files(config)
-    if not files or not snapshot.is_file() or snapshot.stat().st_mtime_ns <= max(f.stat().st_mtime_ns for f in files):
-        return None
-    kept = Path(f"replaced-{snapshot.stat().st_mtime_ns}.rdb")
-    try:
-        kept.hardlink_to(snapshot)
-    except FileExistsError:
-        pass
-    except OSError:
-        shutil.copy2(snapshot, kept)
-    return kept
 
 
 def _share_snapshot(disk: DirectoryDisk, config: Config) -> Path | None:

@@ -1,0 +1,226 @@
+"""Which file a start must load if the directory has a snapshot and an append-only file.
+
+The contents cannot tell: an append-only file may have ended long ago, and a user may have replaced the snapshot by a
+backup. So the node keeps a note, `APPENDFILENAME.snapshot`, beside the manifest. It names the node's own snapshot, of
+which the append-only file has all writes. It also says whether the file has ended: the node has switched it off, or has
+stopped with a last snapshot. The first row that applies decides:
+
+    appendonly   the snapshot                                     the append-only file   the start
+    yes          is missing, or is the node's own                                        loads the append-only file
+    yes          began after the last change of the other file                           loads the snapshot
+    yes          is another one                                   has ended              loads the snapshot
+    yes          is another one                                   has not ended          is refused
+    no           is missing, or is the node's own                 has not ended          is refused
+    no                                                                                   loads the snapshot
+
+Redis and earlier releases leave no note. Their snapshot counts as the node's own, unless the times of the files or
+backups.py show otherwise.
+"""
+
+import contextlib
+import itertools
+import json
+from pathlib import Path
+
+import attrs
+
+from trivet_node.persistence.aof import ON
+from trivet_node.persistence.aof_manifest import ManifestError, decode_manifest
+from trivet_node.persistence.rdb_format import OPCODE_AUX, RdbError
+from trivet_node.persistence.rdb_source import RdbSource
+from trivet_node.server.persistence.aof_loading import AofError
+from trivet_node.server.state import Server
+from trivet_node.shell import backups
+from trivet_node.shell.replaced_data import ReplacedFiles
+from trivet_wire.host.host import Host
+from trivet_wire.units import MS_PER_S
+
+
+@attrs.frozen
+class _Note:
+    dbfilename: str
+    # The fingerprint of the node's own snapshot; empty if there is none.
+    snapshot: str = ""
+    # When a snapshot began that may have replaced that one, in Unix seconds: a crash can come before the next note.
+    saving_s: int = -1
+    # The names and sizes with which the files have ended, else empty. So a later change, even by Redis, voids that.
+    ended: str = ""
+
+
+class NewerFile:
+    def __init__(self, host: Host, server: Server) -> None:
+        self._host = host
+        self._disk = host.disk
+        self._server = server
+        self._config = server.config
+        self._folder = host.disk.absolute(server.config.appenddirname)
+        self._note: _Note | None = None
+        # Whether the append-only file gets all writes, and whether it did when the latest snapshot began.
+        self._is_on = False
+        self._was_on = False
+
+    def is_snapshot(self) -> bool:
+        """Return whether the start must load the snapshot. Raises AofError if it must not go on, and OSError."""
+        self._note = self._read_note()
+        if not self._config.appendonly:
+            self._check_unused_file()
+            self._end()
+            return True
+        if self._disk.claim_shared(self._folder.with_name(f"{self._folder.name}-{self._config.appendfilename}")):
+            # The files must not be set aside, nor their note changed, while another node writes them.
+            raise AofError(
+                f"Another node uses the append-only file {self._path('manifest')}. Set another dir or appenddirname."
+            )
+        snapshot, note = self._snapshot(), self._note
+        if not self._files() or not self._disk.is_file(snapshot) or self._is_own():
+            return False
+        changed_s = self._changed_s([*self._files(), self._path("manifest")])
+        if self._has_ended() or changed_s < min(self._disk.modified_s(snapshot), self._began_s()):
+            return True
+        if note is None and not backups.is_replaced(self._disk, snapshot):
+            return False
+        raise AofError(
+            f"{snapshot} is not the snapshot that this node has saved, and the append-only file in {self._folder} "
+            f"may have writes that it lacks. No file was changed. To load the snapshot, move {self._folder.name} away. "
+            f"To load the append-only file, move {snapshot.name} away."
+        )
+
+    def _check_unused_file(self) -> None:
+        snapshot, note = self._snapshot(), self._note
+        commands = [path for path in self._files() if ".base." not in path.name and self._disk.is_file(path)]
+        has_snapshot = self._disk.is_file(snapshot)
+        if note is None:
+            commands = [path for path in commands if self._disk.size(path)]
+            is_newer = not has_snapshot or self._changed_s(commands) > self._disk.modified_s(snapshot)
+        else:
+            # Nodes with different names for their files can share a directory.
+            is_newer = note.dbfilename == snapshot.name and (not has_snapshot or self._is_own())
+        if commands and is_newer and not self._has_ended():
+            raise AofError(
+                f"The append-only file in {commands[0].parent} may have writes that {snapshot} lacks, but appendonly "
+                "is off. No file was changed. To keep them, start with `appendonly yes`, and then send `CONFIG SET "
+                f"appendonly no` and `SAVE`. To drop them, move {self._name_of_files()} away."
+            )
+
+    def set_aside(self) -> None:
+        """Move the append-only file to a new directory, once the snapshot is loaded. Raises OSError.
+
+        The manifest moves last. So a start after a crash cannot take the remaining files for complete ones.
+        """
+        disk, manifest = self._disk, self._path("manifest")
+        folders = (self._folder.with_name(f"{self._folder.name}.replaced-{number}") for number in itertools.count(1))
+        target = next(each for each in folders if not disk.is_directory(each) or not disk.names(each))
+        disk.make_directory(target)
+        disk.sync_directory(target.parent)
+        names = disk.names(self._folder) if disk.is_directory(self._folder) else []
+        own = [self._folder / name for name in names if name.startswith(f"{self._config.appendfilename}.")]
+        for path in sorted({*own, *self._files()}, key=lambda path: (path == manifest, path)):
+            if disk.is_file(path):
+                disk.rename(path, target / path.name)
+        disk.sync_directory(target)
+        self._note = None
+        self._server.log.warning(
+            f"Loaded {self._snapshot()}, which was saved or put there after the last write to the append-only file. "
+            f"That file is now in {target}: delete it when you no longer need it."
+        )
+
+    def follow_state(self) -> None:
+        """Call this when the append-only file may have begun or ceased to get all writes."""
+        was_on, self._is_on = self._is_on, self._server.aof.state == ON
+        if self._is_on and not was_on:
+            self._folder = self._disk.absolute(self._config.appenddirname)
+            saving_s = -1 if self._note is None else self._note.saving_s
+            self._write(_Note(self._config.dbfilename, self._fingerprint(), saving_s))
+        elif was_on and not self._is_on:
+            self._end()
+
+    def save_begins(self) -> None:
+        self.follow_state()
+        self._was_on = self._is_on
+        if self._is_on and (note := self._note) is not None:
+            is_there = note.dbfilename == self._config.dbfilename and self._disk.is_file(self._snapshot())
+            if is_there and not self._is_own() and self._config.replica_replaced_files > 0:
+                # Someone has put a backup there while the node was running.
+                ReplacedFiles(self._host, self._server).keep_backup(self._snapshot())
+            self._write(attrs.evolve(note, saving_s=int(self._server.keyspace.now_ms) // MS_PER_S))
+
+    def saved(self) -> None:
+        if self._was_on or self._is_on:
+            ended = "" if self._note is None else self._note.ended
+            self._write(_Note(self._config.dbfilename, self._fingerprint(), ended=ended))
+
+    def stopped_with_snapshot(self) -> None:
+        if self._is_on:
+            self._end()
+
+    def _end(self) -> None:
+        note = self._note
+        if note is not None and note.dbfilename == self._config.dbfilename:
+            self._write(attrs.evolve(note, ended=self._sizes()))
+
+    def _write(self, note: _Note) -> None:
+        if note == self._note:
+            return
+        path = self._path("snapshot")
+        try:
+            self._disk.replace_file(path, [json.dumps(attrs.asdict(note)).encode()])
+            self._note = note
+        except OSError:
+            # An outdated note could let an old snapshot win. Without one, the times of the files decide.
+            if self._note is not None and (self._note.ended or self._note.snapshot != note.snapshot):
+                self._disk.delete_if_possible(path)
+                self._note = None
+
+    def _read_note(self) -> _Note | None:
+        try:
+            return _Note(**json.loads(self._disk.read(self._path("snapshot"))))
+        except (OSError, ValueError, TypeError):
+            return None
+
+    def _is_own(self) -> bool:
+        note = self._note
+        return note is not None and (note.snapshot == self._fingerprint() or note.saving_s == self._began_s())
+
+    def _has_ended(self) -> bool:
+        return self._note is not None and self._note.ended != "" and self._note.ended == self._sizes()
+
+    def _snapshot(self) -> Path:
+        return self._disk.absolute(self._config.dbfilename)
+
+    def _path(self, extension: str) -> Path:
+        return self._folder / f"{self._config.appendfilename}.{extension}"
+
+    def _name_of_files(self) -> str:
+        return self._folder.name if self._disk.is_file(self._path("manifest")) else self._config.appendfilename
+
+    def _files(self) -> list[Path]:
+        """Return the files that the manifest names, or the single file of Redis before 7.0."""
+        name = self._config.appendfilename
+        try:
+            manifest = decode_manifest(name, self._disk.read(self._path("manifest")))
+        except (OSError, ManifestError):
+            return [self._disk.absolute(name)] if self._disk.is_file(Path(name)) else []
+        return [self._folder / file.name for file in manifest.files()]
+
+    def _sizes(self) -> str:
+        return " ".join(f"{path.name} {self._disk.size(path)}" for path in self._files() if self._disk.is_file(path))
+
+    def _changed_s(self, paths: list[Path]) -> float:
+        return max((self._disk.modified_s(path) for path in paths if self._disk.is_file(path)), default=0.0)
+
+    def _fingerprint(self) -> str:
+        try:
+            return backups.fingerprint(self._disk, self._snapshot()).decode()
+        except OSError:
+            return ""
+
+    def _began_s(self) -> int:
+        """Return when the snapshot began, in Unix seconds; 0 if it does not say."""
+        with contextlib.suppress(OSError, RdbError, ValueError), self._disk.open(self._snapshot(), "rb") as file:
+            file.seek(len(b"REDIS0010"))
+            source = RdbSource(file.read)
+            while source.byte() == OPCODE_AUX:
+                name, value = source.string(), source.string()
+                if name == b"ctime":
+                    return int(value)
+        return 0
