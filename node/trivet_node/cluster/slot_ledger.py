@@ -20,7 +20,7 @@ from functools import lru_cache
 from typing import Final, final
 
 from trivet_node.cluster.epochs import EpochCause, greatest_epoch, take_epoch
-from trivet_node.cluster.nodes import FAIL, NEVER, NO_ADDRESS, ClusterNode, same_shard
+from trivet_node.cluster.nodes import NEVER, ClusterNode, same_shard
 from trivet_node.cluster.slots import format_slots, parse_slots, slots_by_node, slots_in
 from trivet_node.cluster.state import ANNOUNCE, SAVE, SAVE_DURABLY, ClusterState
 
@@ -149,8 +149,8 @@ def missing_agreements(state: ClusterState) -> list[ClusterNode]:
         node
         for node in state.other_nodes()
         if node.is_primary() and not same_shard(node, myself) and node.claim_confirmed_ms < since_ms
-        # A node without slots may have claimed its first ones. But a lost one that nobody has removed must not block.
-        if (node.slots or node.flags & (FAIL | NO_ADDRESS) == 0) and present_primary(state, node.id) is node
+        # Also one without slots, which may have claimed its first ones.
+        if present_primary(state, node.id) is node
     ]
 
 

@@ -72,6 +72,28 @@ def test_a_source_waits_for_a_failed_target_that_has_the_slot_in_its_ledger(simu
     assert f"{target.address}:{target.port} has not confirmed the slots" in reasons[0]
 
 
+def test_a_source_waits_for_a_failed_target_that_had_no_slots_until_it_is_forgotten(simulate):
+    system = simulate(Deployment(shards=1, mode="async"))
+    source = system.nodes[0]
+    system.shards.append([])
+    target = system.add_node(system.shards[1])
+    target.settings["replication-mode"] = "sync"
+    target.start()
+    system.expect(lambda: target.is_ready, "the start")
+    demand(system, target, "CLUSTER", "MEET", source.address, source.port)
+    system.world.run(1000)
+    at_step(system, SAVES_CLAIM, lambda: system.world.cut([target], system.others(target)))
+    move(system, source, target)
+    system.world.run(5 * DOWN_AFTER_MS)
+    switch_on(system, system.shards[0][::-1])
+    system.world.run(DOWN_AFTER_MS)
+    assert target.claims(SLOT)
+    assert "CLUSTER FORGET" in system.info(source)["sync_reason"]
+    for node in system.shards[0]:
+        demand(system, node, "CLUSTER", "FORGET", target.state.myself.id)
+    run_until_info(system, source, sync_members="2")
+
+
 def test_no_slot_is_handed_over_while_the_sentinels_vote_on_the_first_configuration(simulate):
     """After a crash, the source would find that configuration decided, and begin a ledger with the moved slot."""
     system, source, target = with_synchronous_target(simulate)

@@ -45,7 +45,8 @@ def _obstacle(server: Server) -> str:
     if server.aof.state != ON:
         return "the append-only file is not complete yet"
     if server.cluster is not None and (missing := missing_agreements(server.cluster.state)):
-        return f"{host_and_port(missing[0].host, missing[0].port)} has not confirmed the slots of this primary"
+        address, remedy = host_and_port(missing[0].host, missing[0].port), f"CLUSTER FORGET {missing[0].id}"
+        return f"{address} has not confirmed the slots of this primary. If its shard is gone for good: {remedy}"
     if server.cluster is not None and server.cluster.state.table.offers and not server.cluster.state.table.ledger:
         return "a slot move is about to end"
     return "a replica may have newer data" if _awaits_replicas(server) else ""
