@@ -343,7 +343,9 @@ def _leave_root() -> None:
     try:
         os.setgroups([])
         os.setgid(user.pw_gid)
-        subprocess.run(_CHOWN, check=False)
+        # A node takes files whose owner was set for an older copy, even if the owner is the same.
+        if any(path.lstat().st_uid != user.pw_uid for path in (DATA, *DATA.rglob("*"))):
+            subprocess.run(_CHOWN, check=False)
         os.setuid(user.pw_uid)
     except PermissionError:
         _warn("the server stays root, because the container lacks the capabilities SETUID and SETGID.")
