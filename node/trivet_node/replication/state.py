@@ -66,6 +66,8 @@ class Replication:
         # has loaded as a primary, and whether it has handed over to a replica because that had later data.
         self.loaded_point: Position | None = None
         self.has_newer_replica: bool = False
+        # The replicas whose newer data this primary has asked for after its wait, by name.
+        self.late_replicas: set[str] = set()
         # Until the next synchronization: someone had replaced the loaded snapshot. See shell/backups.py.
         self.has_loaded_backup: bool = False
         # This node has cut off damage of its files as an asynchronous primary. It serves only with a replica's data.

@@ -59,6 +59,8 @@ class AofFiles(AofControl):
         # Whether an operator has declared an edit of the loaded files, and whether a repair had cut them.
         self.was_edited = False
         self.was_repaired = False
+        # See FileLoading.
+        self.was_torn = False
         # See FileLoading. An operator's edit ends that.
         self.continues_empty_start = False
         self._checksums = Checksums()
@@ -108,6 +110,7 @@ class AofFiles(AofControl):
         self._manifest, self._checksums, self.history_point = loading.manifest, loading.checksums, loading.point
         change = loading.manifest.change
         self.was_edited, self.was_repaired = change == EDITED, change not in (EDITED, b"")
+        self.was_torn = loading.was_torn
         server.replication.is_damaged = change == DAMAGED
         self.continues_empty_start = loading.continues_empty_start and not self.was_edited
         self._loaded_times = loading.times

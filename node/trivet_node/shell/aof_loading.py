@@ -65,6 +65,8 @@ class FileLoading:
         self.manifest = manifest
         # The point of the replication history at which the files end, or None.
         self.point: HistoryPoint | None = None
+        # Whether the last file has ended in the middle of a write.
+        self.was_torn = False
         # Whether the files began at a start without keys, and the node has had no replication stream since.
         self.continues_empty_start = False
         self.checksums = Checksums()
@@ -118,6 +120,7 @@ class FileLoading:
                 _cut_off(self._disk, server, path, loader, max(loader.valid_bytes, found.verified_bytes))
             server.log.notice(f"DB loaded from {path.name}: {host.monotonic_s() - started_s:.3f} seconds")
             if is_end:
+                self.was_torn = found.verified_bytes < sizes[index]
                 yield from self._find_point(loader, path)
                 return
 

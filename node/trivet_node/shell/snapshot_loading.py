@@ -66,7 +66,7 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles, ne
     if server.slot_imports and server.replication.primary_link:
         point = None
     offset = 0 if point is None else point.offset
-    files = LoadedFiles(has_files, aof.was_edited, aof.was_repaired, offset, aof.continues_empty_start)
+    files = LoadedFiles(has_files, aof.was_edited, aof.was_repaired, offset, aof.continues_empty_start, aof.was_torn)
     if not _resume(server, point, files) or not _finish_start(server, aof):
         # Clients may be served once more before the process ends.
         set_check(server, CHECK_LOADING, True)

@@ -270,7 +270,6 @@ def test_the_target_of_failover_stays_the_primary_while_the_former_one_copies_fr
     assert check_nothing_is_lost(system, {target: Counter(system, target)}) is target
 
 
-@pytest.mark.xfail(strict=True, reason="a replica that loads a snapshot offers its data only after the primary's wait")
 def test_the_successor_crashes_while_the_former_primary_loads_the_only_other_copy(simulate):
     system = prepared(simulate, SNAPSHOTS)
     former, successor = system.nodes

@@ -208,6 +208,17 @@ def test_a_damaged_primary_waits_for_a_late_replica_also_after_a_restart(simulat
     check_copies(system, b"1000", b"2")
 
 
+@pytest.mark.parametrize("damage", ["the end", "the end of a value"])
+def test_a_synchronous_primary_whose_file_was_cut_after_a_crash_waits_for_its_replica(simulate, damage):
+    system = simulate(Deployment(appendfsync="always"))
+    damage_primary(system, damage, "kill")
+    if damage == "the end":
+        change(system.nodes[0], lambda data: data[: data.rindex(b"#crc:")])
+    check_unserved(system, without=system.nodes[1])
+    start(system)
+    check_copies(system, b"1000", b"2")
+
+
 @pytest.mark.parametrize("shape", ["no sentinels", "cluster"])
 def test_a_damaged_primary_serves_if_its_replica_has_the_same_data(simulate, shape):
     system = simulate(SHAPES[shape])

@@ -46,6 +46,19 @@ def test_the_replica_wins_against_an_older_copy_of_its_primary(simulate, shape, 
     check_copies(system, b"1", b"2")
 
 
+@pytest.mark.parametrize("shape", ["no sentinels", "plain", "cluster"])
+@pytest.mark.parametrize("is_written", [False, True])
+def test_a_late_replica_wins_unless_the_asynchronous_primary_has_had_a_write(simulate, shape, is_written):
+    system = with_older_copy(simulate, shape, 0)
+    for server in (system.nodes[0], *system.sentinels):
+        server.start()
+    system.world.run(6000)
+    if is_written:
+        write(system, "SET {b}old 3")
+    start(system)
+    check_copies(system, *((b"3", None) if is_written else (b"1", b"2")))
+
+
 @pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("shape", SYNC)
 @pytest.mark.parametrize("index", [0, 1], ids=["primary", "replica"])

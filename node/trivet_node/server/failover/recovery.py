@@ -5,6 +5,7 @@ on disk, or a copy that someone has put back. In Redis, the replicas then delete
 
     begin()              the old data is loaded: clients wait a moment, until the replicas have connected again
     take_newer_data()    a replica asks to continue at a later point of the history, so this node copies its data
+    take_late_data()     the same after the wait, if this node has had no write since its start
     tick()               this node has the newer data and serves them. If the copy takes long, it asks for a failover
     step_down()          the sentinels' leader has a replica that can take over
     refused()            the replica does not send its data: it is a redis-server, or its data have another origin
@@ -29,6 +30,7 @@ from typing import Final
 
 from trivet_node.clients.client import Client
 from trivet_node.clients.pause import BY_RECOVERY, DATA, NO_END_MS
+from trivet_node.cluster import confirmation
 from trivet_node.command import CommandError
 from trivet_node.persistence.aux_fields import HistoryPoint
 from trivet_node.replication.handshake import EARLIER_DATA, KEEP_DATA, KEEPS_DATA, OWN_DATA, TAKES_NEWER_DATA, Handshake
@@ -36,6 +38,7 @@ from trivet_node.replication.primary_link import CONNECTED, TRANSFER, PrimaryLin
 from trivet_node.replication.recovery import INACTIVE, TAKES_DATA, WAITS_FOR_REPLICAS, EmptyStart, Offer, Recovery
 from trivet_node.replication.replicas import Replica
 from trivet_node.replication.role import Cause
+from trivet_node.server import cluster
 from trivet_node.server.connections import pause
 from trivet_node.server.failover import promotion, roles
 from trivet_node.server.persistence import aof
@@ -116,6 +119,7 @@ def mention_own_data(server: Server, handshake: Handshake) -> None:
 
 def save_only_copy(server: Server, replica: Replica, offer: Offer) -> None:
     """Raise CommandError if the replica has data that this primary had before it started empty."""
+    take_late_data(server, replica, offer)
     history, start = server.replication.history, server.replication.empty_start
     has_substitute = start is not None and start.has_substitute
     is_follower = not has_substitute and any(history.can_continue(name, offer.next_offset) for name in replica.own_ids)
@@ -229,6 +233,34 @@ def take_newer_data(server: Server, offer: Offer, is_torn: bool) -> bool:
     return not is_torn
 
 
+def take_late_data(server: Server, replica: Replica, offer: Offer) -> None:
+    """Begin the recovery again for a replica that has missed it, if that costs no write. Raises CommandError then.
+
+    Each replica gets one attempt, because clients wait during it. In a cluster, the confirmation hands over to it.
+    """
+    replication = server.replication
+    history, loaded = replication.history, replication.loaded_point
+    if loaded is None or not history.is_loaded or history.last_write > loaded.offset or replication.has_loaded_backup:
+        return
+    if offer.next_offset <= loaded.offset + 1 or history.can_continue(offer.replication_id, offer.next_offset):
+        return
+    in_sync = server.synchronous.in_sync
+    if in_sync.members() or in_sync.proposal or server.config.replica_recovery_wait == 0 or offer.port == 0:
+        return
+    if server.role.is_replica or is_under_way(server) or offer.name() in replication.late_replicas:
+        return
+    replication.late_replicas.add(offer.name())
+    shared_ids = [name for name, end in history.earlier_ids() if end == loaded.offset + 1 and name in replica.own_ids]
+    if shared_ids:
+        # PINGs may have lengthened the stream, so only a full synchronization helps, as with torn data.
+        begin(server, HistoryPoint(shared_ids[0], loaded.offset, 0))
+        _take(server, replication.recovery, offer)
+        raise CommandError(TAKES_NEWER_DATA)
+    if server.cluster is not None and not server.cluster.state.must_keep_replicas():
+        confirmation.require_confirmation(server.cluster.state)
+        cluster.commit(server)
+
+
 def _is_newer(server: Server, offer: Offer) -> bool:
     """The replica alone knows whether its data descend from those of this node. If not, it refuses."""
     history, recovery = server.replication.history, server.replication.recovery
@@ -321,6 +353,7 @@ def refused(server: Server) -> None:
     """Continue with the old data, because the replica has refused PSYNC. Do nothing without a recovery."""
     recovery = server.replication.recovery
     if server.role.is_recovering():
+        server.replication.late_replicas.add(recovery.source.name())
         _note_failure(server, recovery, "it does not send them", _COPY_ATTEMPTS_MAX)
         _wait_again(server, recovery)
 

@@ -27,6 +27,7 @@ class LoadedFiles:
     was_repaired: bool
     offset: int
     continues_empty_start: bool
+    was_torn: bool = False
 
 
 def saved_members(server: Server) -> int:
@@ -54,10 +55,10 @@ def restore(server: Server, files: LoadedFiles) -> None:
     has_data = files.exist and (history_id != "" or server.keyspace.size() > 0 or saved.offset == 0)
     offset = history.offset if history_id else files.offset
     may_be_overwritten = saved.stamp != "" and not host.has_stamp(saved.stamp)
-    findings = files.was_edited, files.was_repaired, may_be_overwritten
+    findings = files.was_edited, files.was_repaired, may_be_overwritten, files.was_torn
     loaded = LoadedData(has_data, host.boot_id(), host.files_id(), history_id, offset, *findings)
     myself, reason = identity.member_after_start(saved, loaded, server.random)
-    if files.was_edited or files.was_repaired:
+    if files.was_edited or files.was_repaired or (files.was_torn and reason):
         # The next start no longer sees what has happened to the files.
         host.store(
             encode_state(attrs.evolve(saved, node_id=myself.node, data_id=myself.data_id, offset=0, history_id=""))

@@ -1,9 +1,9 @@
 """Who a node is in the shard configuration, and what it saves about that. Each start checks these rules:
 
 same       The process has crashed, or all that it has acknowledged was on disk. Both IDs stay.
-data id    The files may lack the last writes: the machine has started again, a repair has cut off their end, or someone
-           may have copied older files over them. The data ID is new. The node is no member, but its history competes if
-           all members return like this.
+data id    The files may lack the last writes: the machine has started again, their end was cut off, or someone may
+           have copied older files over them. The data ID is new. The node is no member, but its history competes if all
+           members return like this.
 replaced   The files are missing, are a copy, or end before a point that was on disk. The node ID is new, too.
 edited     An operator has declared an edit or a rollback. The primary keeps both IDs, and its members copy its data. On
            other nodes, the files count as replaced.
@@ -52,6 +52,8 @@ class LoadedData:
     was_repaired: bool = False
     # The stamp is not as the state file describes it.
     may_be_overwritten: bool = False
+    # The file has ended in the middle of a write.
+    was_torn: bool = False
 
 
 def new_member(random: Random) -> Member:
@@ -70,11 +72,15 @@ def member_after_start(saved: SavedState, loaded: LoadedData, random: Random) ->
         return new_member(random), "its append-only file was replaced"
     if (loaded.history_id or loaded.was_repaired) and loaded.offset < saved.offset:
         return new_member(random), f"its append-only file ends at offset {loaded.offset}, before {saved.offset}"
+    is_same_boot = loaded.boot_id != "" and loaded.boot_id == saved.boot_id
     if loaded.was_repaired:
         reason = "a repair may have cost it the last writes"
     elif loaded.may_be_overwritten:
         reason = "its files were overwritten, or their owner or permissions were set, so they may be an older copy"
-    elif saved.is_durable or (loaded.boot_id != "" and loaded.boot_id == saved.boot_id):
+    elif loaded.was_torn and is_same_boot:
+        # The crash of a process hardly ever tears a write, so someone may have cut off many.
+        reason = "its append-only file ends in the middle of a write"
+    elif saved.is_durable or is_same_boot:
         return same, ""
     else:
         reason = "a power failure may have cost it the last writes"

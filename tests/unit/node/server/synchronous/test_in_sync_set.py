@@ -126,6 +126,8 @@ def test_the_longest_history_wins_when_all_members_have_returned(offset, winner)
         ({"is_durable": True}, {"may_be_overwritten": True}, (True, False)),
         ({}, {"was_edited": True, "files_id": "copy", "boot_id": "later", "offset": 0}, (True, True)),
         ({"record": attrs.evolve(BOTH, primary=B)}, {"was_edited": True}, (False, False)),
+        ({"is_durable": True}, {"was_torn": True}, (True, False)),
+        ({"is_durable": True}, {"was_torn": True, "boot_id": "later"}, (True, True)),
         ({"record": None}, {"was_edited": True}, (False, False)),
     ],
 )
