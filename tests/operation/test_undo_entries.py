@@ -81,16 +81,17 @@ def test_a_session_that_another_client_has_ended_stays_ended(node, script):
             shop.delete(logout)
         entry = last_entry(node)
         shop.pipeline().set("session:7", 2).unlink("session:7").execute()
-        assert "3 keys do not come back" in undo(node, entry)
-        assert (shop.dbsize(), shop.exists("session:ada", "session:160", "session:7")) == (198, 0)
+        assert (shop.delete("session:8"), cleaner.delete("session:9")) == (0, 0)
+        assert "4 keys do not come back" in undo(node, entry)
+        assert (shop.dbsize(), shop.exists("session:ada", "session:160", "session:7", "session:8")) == (197, 0)
         assert "Restored 1 keys" in undo(node, entry, "--all-deletes", "--match", "session:ada")
 
 
 def test_a_session_that_was_ended_after_a_flush_stays_ended(node):
     with redis.Redis(HOST, node.port) as shop, shop.pipeline(transaction=False) as steps:
-        steps.set("kept", 0).delete("kept").mset({"kept": 1, "session": 1}).flushall()
-        steps.set("session", 2).delete("session").execute()
-        assert "1 keys do not come back" in undo(node, last_entry(node))
+        steps.set("kept", 0).delete("kept").mset({"kept": 1, "session": 1, "": 1}).flushall()
+        steps.set("session", 2).delete("session").delete("").execute()
+        assert "2 keys do not come back" in undo(node, last_entry(node))
         assert shop.keys() == [b"kept"]
 
 

@@ -76,7 +76,9 @@ class Until:
 
     def rebuild(self, sources: Sequence[Path], directory: Path, reporter: Reporter) -> list[tuple[Path, int]]:
         """Write the data of the moment as RDB files. Return them with their slots. Raises HistoryError and OSError."""
-        with open_history(list(sources), reporter, until_ms=self._at_ms) as history:
+        # What --missing brings back of an entry also depends on the deletes since then.
+        needed_ms = _now_ms() if self._is_entry and self._only_adds else self._at_ms
+        with open_history(list(sources), reporter, until_ms=needed_ms) as history:
             try:
                 entry = self._entry(history, reporter) if self._is_entry else None
                 plan = history.plan(self._moment(entry))
@@ -117,10 +119,10 @@ class Until:
             )
         # The shards on which the entry has begun. In one millisecond, a delete can come before or after a flush.
         begun: set[str] = set()
-        for change in history.changes(reporter, Wanted()):
+        for change in history.changes(reporter, Wanted(absent_keys=True)):
             if (first := entry.firsts.get(change.shard)) and change.position == first.position:
                 begun.add(change.shard)
-            is_own = (change.shard, change.sender) in senders and change.at_ms <= entry.last_ms
+            is_own = (change.shard, change.sender) in senders and (change.is_in_vain or change.at_ms <= entry.last_ms)
             if change.is_delete and (change.shard in begun or change.at_ms > entry.last_ms) and not is_own:
                 loss.ended.update((change.database, key) for key in change.deleted_keys())
         return loss

@@ -5,6 +5,7 @@
     #node:role=primary&slots=0-5460&...   the node's place in its shard and cluster from here on
     #flush:command=FLUSHALL&user=app&...  who has sent the flush in the next command or transaction
     #del:17                               the ID of the client that has sent the DEL or UNLINK in the next one
+    #absent:17,0,6b6579                   this client's DEL has found nothing in database 0 for the key in hexadecimal
     #gap:since=1798646399000&reason=...   the files do not tell the data between that time and this one
     #step:OLD,NEW,100                     in the last 100 ms the clock was set, so that it shows NEW instead of OLD
     #end:cause=shutdown                   commands below have no time, until the next #begin
@@ -22,9 +23,12 @@ from urllib.parse import parse_qsl, urlencode
 from trivet_node.cluster.slots import format_slots, parse_slots
 
 TIME_LINE: Final = b"#ms:%d\r\n"
-# Only a restore reads these two marks, so they are not among MARK_PREFIXES.
+# Only a restore reads these three marks, so they are not among MARK_PREFIXES.
 STEP_MARK: Final = b"#step:"
 DELETE_MARK: Final = b"#del:"
+ABSENT_MARK: Final = b"#absent:"
+# The mark of a longer key would not fit into a line.
+ABSENT_KEY_MAX_BYTES: Final = 480
 # The greatest error of a clock that counts as inexactness, and not as a fault.
 CLOCK_ERROR_MS: Final = 1000
 _TIME: Final = b"#ms:"

@@ -44,6 +44,7 @@ _PARSED_BYTES: Final = 8192
 _COUNT_LINE_MAX_BYTES: Final = 16
 _POSSIBLE_END: Final = re.compile(rb"\n(?=[*#])")
 _SKIPPED: Final = b"*"
+_ABSENT: Final = re.compile(aof_marks.ABSENT_MARK + rb"(\d+),(\d+),((?:[0-9a-f]{2})*)")
 _DELETING: Final = frozenset((b"del", b"unlink", b"flushall", b"flushdb", b"swapdb", b"function"))
 _NOTABLE: Final = _DELETING | {b"select", b"multi", b"exec", b"cluster"}
 _NO_CHANGES: Final = frozenset((_SKIPPED, b"ping", b"cluster", b"publish", b"spublish"))
@@ -71,6 +72,7 @@ class Change(NamedTuple):
     is_replacing: bool = False
     # The ID of the client that has sent a DEL or UNLINK. 0 for an expiry, an eviction, or files that do not tell.
     sender: int = 0
+    is_in_vain: bool = False
 
     @property
     def shard(self) -> str:
@@ -102,6 +104,8 @@ class Wanted(NamedTuple):
 
     key: bytes | None = None
     at_ms: int = -1
+    # Whether to add a DEL for each key that a client has tried to delete in vain.
+    absent_keys: bool = False
 
 
 class Hole(NamedTuple):
@@ -220,6 +224,9 @@ class Span:
                     return
             elif name.startswith(aof_marks.DELETE_MARK):
                 sender = parse_integer(name.removeprefix(aof_marks.DELETE_MARK)) or 0
+            elif wanted and wanted.absent_keys and at_ms >= from_ms and (found := _ABSENT.fullmatch(name)):
+                delete, position = [b"DEL", bytes.fromhex(found[3].decode())], Position(self.file.path, begin)
+                yield Change(at_ms, int(found[2]), delete, position, None, self.state, False, int(found[1]), True)
             elif name == b"select":
                 database = int(words[1])
             elif name in (b"multi", b"exec"):
@@ -460,6 +467,8 @@ class _Scan:
                 self._note_mark(marks.decode(words[0]), file, end)
             elif is_history_annotation(name):
                 self._note_point(words)
+            elif name.startswith(aof_marks.ABSENT_MARK) and self._span is not None:
+                self._span.deleting.add(self._span.checkpoints[-1])
             elif name.startswith(aof_marks.STEP_MARK):
                 old_ms, new_ms, within_ms = map(int, name.removeprefix(aof_marks.STEP_MARK).split(b","))
                 self._note_step(old_ms, new_ms, within_ms)

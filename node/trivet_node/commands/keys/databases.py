@@ -6,11 +6,12 @@ from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.command import FAST, LOADING, READONLY, STALE, WRITE, Command, CommandError
 from trivet_node.commands.arguments import option, parse_database, require_several_databases, small_integer
 from trivet_node.keyspace.databases import flush_all, flush_database, swap_databases
-from trivet_node.persistence.aof_marks import DELETE_MARK, Flush, encode_flush
+from trivet_node.persistence.aof_marks import ABSENT_KEY_MAX_BYTES, ABSENT_MARK, DELETE_MARK, Flush, encode_flush
 from trivet_node.server.persistence import snapshots
 from trivet_node.server.scripting.running import gateway_of
 from trivet_node.server.search import sharing as search
 from trivet_node.server.state import Server
+from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors
 from trivet_wire.config_text import quoted
 
@@ -55,11 +56,22 @@ def flushall(server: Server, client: Client, arguments: list[bytes]) -> None:
     client.reply.ok()
 
 
-def report_delete(server: Server, client: Client) -> None:
-    """Name the sender in the history, so that the undo of a mass delete can leave the deletes of others alone."""
+def report_delete(server: Server, client: Client, arguments: list[bytes], has_deleted: bool) -> None:
+    """Name the sender in the history, so that the undo of a mass delete can leave the deletes of others alone.
+
+    A DEL that finds nothing is not propagated. It can still be a logout, whose session an undo must not bring back.
+    """
     sender = _script_caller(server) or client
-    if sender.id != 0 and sender.flags & PRIMARY == 0:
+    if sender.id == 0 or sender.flags & PRIMARY != 0:
+        return
+    if has_deleted:
         server.aof.append(DELETE_MARK + b"%d\r\n" % int(sender.id))
+        return
+    head = ABSENT_MARK + b"%d,%d," % (int(sender.id), int(client.database.index))
+    for index in range(1, len(arguments)):
+        if len(arguments[index]) <= ABSENT_KEY_MAX_BYTES:
+            server.aof.append(head + arguments[index].hex().encode() + b"\r\n")
+        PROGRESS.step()
 
 
 def _script_caller(server: Server) -> Client | None:

@@ -26,8 +26,8 @@ def delete(server: Server, client: Client, arguments: list[bytes]) -> None:
             notify(server, GENERIC, b"del", key, database)
             count += 1
         PROGRESS.step()
-    if count != 0 and server.aof.is_timed:
-        report_delete(server, client)
+    if server.aof.is_timed:
+        report_delete(server, client, arguments, count != 0)
     client.reply.integer(count)
 
 
