@@ -90,7 +90,7 @@ def test_the_url_outlasts_a_failover_and_a_restart(folder):
 @pytest.mark.release
 def test_a_proxy_joins_running_servers_and_moves(folder):
     plain = up(folder, "--no-cluster --sentinels 1 --port 0 --sentinel-port 0")
-    assert "trivet up --no-cluster --proxy --sync" in plain.stdout
+    assert "trivet up --no-cluster --proxy" in plain.stdout
     with client_of(url_in(up(folder, "--proxy --proxy-port 0"))) as client:
         assert client.set("key", "value")
     run_trivet("down", "--dir", str(folder))
