@@ -19,11 +19,12 @@ from tests.support.manual import run_block, with_ports
 from tests.support.processes import HOST, ServerProcess, read_replies, start_trivet_node, wait_until
 from trivet_client.sync import ClusterClient
 from trivet_deploy.model.cluster_nodes import NodeView, parse_nodes
+from trivet_deploy.model.info import sync_problem
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.plan import ClusterPlan
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, ErrorReply, encode_request
-from trivet_wire.reply_parsing import as_dict
+from trivet_wire.reply_parsing import as_dict, info_fields
 from trivet_wire.reply_reader import checked
 
 TIMEOUT_S: Final = 90.0
@@ -184,6 +185,8 @@ class Site:
                 role = self.call(node.address, "ROLE")
                 is_in_sync = role[0] == b"master" or role[3] == b"connected"
                 if not is_in_sync or b"cluster_state:ok" not in self.call(node.address, "CLUSTER", "INFO"):
+                    return False
+                if role[0] != b"master" and sync_problem(info_fields(self.call(node.address, "INFO", "replication"))):
                     return False
                 view = self._view(node.address)
                 if not all(each.is_usable and each.is_connected for each in view):

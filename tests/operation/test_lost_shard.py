@@ -69,7 +69,7 @@ def test_up_names_the_command_that_rebuilds_an_emptied_shard(site, mode):
 
 
 def test_status_and_check_say_what_a_shard_waits_for(site):
-    (primary, replica), _ = fill(site, "--primaries", 2)
+    (primary, replica), _ = fill(site, "--primaries", 2, "--no-sync")
     wait_until(
         lambda: len({site.call(node.address, "DBSIZE") for node in (primary, replica)}) == 1, TIMEOUT_S, "a copy"
     )
@@ -82,6 +82,20 @@ def test_status_and_check_say_what_a_shard_waits_for(site):
     command, sentinel = re.search(sentence, site.trivet("cluster", "check", "--dir", site.folder, status=2)).groups()
     site.call(parse_address(sentinel), *command.split())
     wait_until(lambda: site.call(replica.address, "ROLE")[0] == b"master", TIMEOUT_S, "the replica takes over")
+    assert_served(site, site.expected)
+
+
+def test_by_default_a_shard_waits_for_its_only_member_until_up_starts_it(site):
+    (primary, replica), _ = fill(site, "--primaries", 1)
+    site.trivet("kill", replica.name)
+    with site.client() as client:
+        site.write(client, 10)
+    site.trivet("kill", primary.name)
+    site.trivet("restart", replica.name)
+    sentence = f"a shard waits for {primary.address}"
+    wait_until(lambda: sentence in site.trivet("status", status=1), TIMEOUT_S, "a wait")
+    assert sentence in site.trivet("cluster", "check", status=2)
+    site.up()
     assert_served(site, site.expected)
 
 
@@ -152,7 +166,7 @@ def test_a_backup_in_the_primarys_directory_is_named_and_can_be_restored(site, t
 
 @pytest.mark.release
 def test_a_replica_finishes_the_snapshot_of_a_primary_that_has_died(site):
-    site.create("--no-cluster", "--set", "repl-backlog-size=16384")
+    site.create("--no-cluster", "--no-sync", "--set", "repl-backlog-size=16384")
     primary, replica = site.plan.nodes
     write = "for n = 1, ARGV[1] do redis.call('SET', n, n) end"
     site.call(primary.address, "EVAL", write, 0, 1000)

@@ -66,7 +66,7 @@ def test_all_tools_tell_split_copies_full_disks_and_expiring_certificates(tmp_pa
     ]
     full = []
     try:
-        subprocess.run([*TRIVET, "up", "--dir", folder, *options], check=True, timeout=120)
+        subprocess.run([*TRIVET, "up", "--no-sync", "--dir", folder, *options], check=True, timeout=120)
         assert run_trivet("status", "--dir", folder).returncode == 0
         primary, replica, *sentinels, _ = rows()
         issue(*(folder / CERTIFICATE_FOLDER / name for name in (AUTHORITY, CERTIFICATE, KEY)), minutes=30)
