@@ -368,5 +368,5 @@ def test_a_replica_that_is_killed_under_load_needs_no_snapshot(tmp_path: Path) -
 def test_two_nodes_do_not_write_the_same_file(tmp_path: Path) -> None:
     with start_trivet_node(tmp_path, *OPTIONS) as node:
         with pytest.raises(RuntimeError, match="Another node uses the append-only file"):
-            start_trivet_node(tmp_path, *OPTIONS, "--dir", str(node.directory))
+            start_trivet_node(tmp_path, *OPTIONS, "--dir", str(node.directory), "--dbfilename", "other.rdb")
         shutil.rmtree(node.directory / "appendonlydir")

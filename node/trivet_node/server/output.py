@@ -12,7 +12,7 @@ from trivet_node.server.cluster import holds_writes, owns_slots, send_publicatio
 from trivet_node.server.persistence import aof, aof_history, full_disk
 from trivet_node.server.replication import bookmarks, witnesses
 from trivet_node.server.state import Server
-from trivet_node.server.synchronous.output_commit import end_burst, sort_output
+from trivet_node.server.synchronous.output_commit import close_held, end_burst, sort_output
 
 
 def prepare(server: Server) -> None:
@@ -24,7 +24,7 @@ def prepare(server: Server) -> None:
     if server.aof.buffer:
         aof.flush(server)
     if server.aof.buffer or server.aof.unsaved.reason or server.aof.unsaved.has_member_failed:
-        full_disk.follow(server)
+        full_disk.follow(server, close_held)
     if server.replication.stated_write >= 0:
         witnesses.report_write(server)
     held = server.held_replies

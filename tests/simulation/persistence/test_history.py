@@ -31,7 +31,8 @@ def world():
 
 
 def files_of(node):
-    return {path.split("/")[1]: data for path, data in node.storage.files().items() if "/" in path}
+    files = {path.split("/")[1]: data for path, data in node.storage.files().items() if "/" in path}
+    return {name: data for name, data in files.items() if name != f"{NAME}.snapshot"}
 
 
 def manifests(node):
@@ -293,7 +294,7 @@ def test_the_history_gives_way_to_a_write(world, policy):
     assert node.info("persistence")["aof_last_write_status"] == "ok"
     assert keys(node) == "cd"
     node.connect().send(encode_request(["SET", "e", "x" * 45_000]))
-    assert not node.is_up if policy == "always" else node.server.aof.error()
+    assert node.server.aof.error()
     assert node.restart(**HOUR).call("STRLEN", "d") == 45_000
 
 

@@ -4,20 +4,24 @@ The members of a shard often share one disk, and a replica's file may be the fir
 remove that member, because nobody can save the change. So it tries its own disk when a member reports a failure.
 """
 
+from collections.abc import Callable
+
 from trivet_node.clients.client import CLOSE_NOW, PRIMARY, REPLICA, SENTINEL
 from trivet_node.persistence.aof import ALWAYS
 from trivet_node.server.state import Server
-from trivet_node.server.synchronous import output_commit
 
 
-def follow(server: Server) -> None:
-    """Begin or end the hiding of unsaved writes. Call this after each attempt to write, before any output leaves."""
+def follow(server: Server, close_held: Callable[[Server], None]) -> None:
+    """Begin or end the hiding of unsaved writes. Call this after each attempt to write, before any output leaves.
+
+    `close_held` closes the clients whose output waits for synchronous replication.
+    """
     aof, unsaved = server.aof, server.aof.unsaved
     is_strict = server.role.is_primary and (server.config.appendfsync == ALWAYS or server.held_replies.is_on)
     reason = (aof.write_error() or _trial_error(server)) if is_strict else ""
     unsaved.has_member_failed = False
     if reason and not unsaved.is_complete:
-        _hide_writes(server, reason)
+        _hide_writes(server, reason, close_held)
     elif unsaved.reason and not reason:
         unsaved.end()
         server.changes.report()
@@ -39,7 +43,7 @@ def _trial_error(server: Server) -> str:
     return disk_error(server) if unsaved.take_trial(server.stopwatch.clock.monotonic_ms()) else unsaved.reason
 
 
-def _hide_writes(server: Server, reason: str) -> None:
+def _hide_writes(server: Server, reason: str, close_held: Callable[[Server], None]) -> None:
     held, backlog, unsaved = server.held_replies, server.replication.backlog, server.aof.unsaved
     if not unsaved.reason:
         server.log.warning(
@@ -49,7 +53,7 @@ def _hide_writes(server: Server, reason: str) -> None:
     writes: bytes | None = b"".join(server.aof.buffer.chunks())
     safe_offset = -1
     if held.is_on:
-        output_commit.close_held(server)
+        close_held(server)
         safe_offset = held.acknowledgements.stored_offset(unsaved.stored_offset)
         writes = backlog.since(safe_offset + 1) if backlog is not None and backlog.has(safe_offset + 1) else None
     else:

@@ -183,12 +183,12 @@ def test_a_second_node_with_the_same_nodes_conf_is_refused(tmp_path: Path) -> No
     """Both would have one ID. CLUSTER ADDSLOTS replaces the file, and the new one must be locked as well."""
     with start_trivet_node(tmp_path, "--cluster-enabled", "yes", "--enable-debug-command", "yes") as node:
         assert node.call("CLUSTER", "ADDSLOTS", 1) == b"OK"
-        options = ("--port", str(free_port()), "--bind", HOST, "--cluster-enabled", "yes")
+        options = ("--port", str(free_port()), "--bind", HOST, "--cluster-enabled", "yes", "--dbfilename", "b.rdb")
         second = run_node(*options, cwd=node.directory)
         assert second.returncode == 1
         assert "Another running node has locked nodes.conf." in second.stdout
         own_file = ("--cluster-enabled", "yes", "--dir", str(node.directory), "--cluster-config-file", "other.conf")
-        with start_trivet_node(tmp_path, *own_file) as third:
+        with start_trivet_node(tmp_path, *own_file, "--dbfilename", "c.rdb") as third:
             assert third.call("CLUSTER", "MYID") != node.call("CLUSTER", "MYID")
 
 
