@@ -22,7 +22,7 @@ def has_diverged(replica):
 def test_a_replica_of_redis_8_names_a_write_that_it_lacks(tmp_path, write, in_transaction):
     with (
         start_newer_server("redis-8", tmp_path) as primary,
-        start_trivet_node(tmp_path, "--hide-user-data-from-log", "yes") as replica,
+        start_trivet_node(tmp_path) as replica,
         redis.Redis(*primary.address) as client,
     ):
         replicate(replica, primary.port)

@@ -443,7 +443,7 @@ def test_a_replica_logs_commands_that_fail_and_continues(tmp_path: Path) -> None
         wait_until(lambda: caught_up(primary, *replicas), 20, "both have everything")
         ours, real = replicas
         assert _complaints(ours) == _complaints(real)
-        assert len(_complaints(real)) == 2 * 4
+        assert len(_complaints(real)) == 4
         for database in range(4):
             assert sorted(_keys(ours, database)) == sorted(_keys(real, database))
         for field in ("unexpected_error_replies", "errorstat_ERR", "errorstat_WRONGTYPE"):
@@ -453,8 +453,7 @@ def test_a_replica_logs_commands_that_fail_and_continues(tmp_path: Path) -> None
 def _complaints(server: ServerProcess) -> list[str]:
     """Return the log lines of a replica about failed commands of its primary, from their first quote on."""
     lines = [line.partition(" # ")[2] for line in server.log().splitlines()]
-    starts = ("== CRITICAL ==", "Latest backlog is", "The last bytes of the replication stream")
-    return [line.partition("'")[2] for line in lines if line.startswith(starts)]
+    return [line.partition("'")[2] for line in lines if line.startswith("== CRITICAL ==")]
 
 
 def _keys(server: ServerProcess, database: int) -> list[bytes]:

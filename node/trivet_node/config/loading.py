@@ -17,7 +17,7 @@ from trivet_node.config.kinds import SettingError
 from trivet_node.config.options import list_without_effect
 from trivet_node.config.settings import SETTINGS, Config
 from trivet_wire.acl.newer_names import NEWER_COMMANDS
-from trivet_wire.config_text import lines_of, option_lines, words_of
+from trivet_wire.config_text import lines_of, option_lines, without_secrets, words_of
 from trivet_wire.newer_options import FIXED_OPTIONS, NO_EFFECT_REASONS, OLDER_NAMES, older_value, refusal
 from trivet_wire.version import REDIS_VERSION
 
@@ -28,7 +28,6 @@ ReadFiles = Callable[[str], list[str]]
 STANDARD_INPUT: Final = "-"
 _NESTED_INCLUDES_MAX: Final = 16
 _BLANKS: Final = " \t\r\n"
-_SECRET_LINE: Final = re.compile(r"^(cluster-secret(?!-required)[a-z-]*).+", re.IGNORECASE)
 # The files of the modules for JSON and search of Redis and Valkey, such as rejson.so, libsearch.so, or
 # redisearch.Linux-x86_64.2.10.20.so. Trivet has their commands itself.
 _BUILT_IN_MODULE: Final = re.compile(
@@ -107,8 +106,7 @@ class _Loader:
             try:
                 self._apply(stripped, source)
             except SettingError as error:
-                shown = _SECRET_LINE.sub(r"\1 (redacted)", stripped)
-                place = f"Reading the configuration file, at line {number}\n>>> '{shown}'\n"
+                place = f"Reading the configuration file, at line {number}\n>>> '{without_secrets(stripped)}'\n"
                 raise ConfigError(_fatal(place + str(error)), source) from error
 
     def finish(self) -> None:

@@ -109,7 +109,8 @@ class Handshake:
 
     def handle_reply(self, line: bytes) -> None:
         """Handle the reply to the last request: one line, without its CRLF. Raises HandshakeError."""
-        text = line.decode(errors="replace")
+        # A primary without the command AUTH would quote the password.
+        text = line.partition(b", with args")[0].decode(errors="replace")
         if self._last_request == b"in-sync" and line.startswith(b"-LOADING"):
             # With a password, PING gets NOAUTH instead of LOADING. If the load ended before PSYNC, the replica would
             # take this primary for one without synchronous replication, and never become a member on this link.

@@ -178,7 +178,7 @@ class SentinelDriver:
         try:
             effects = self.machine.step(event, begin_ms)
         except Exception:
-            self._host.log_exception(f"Failed to handle {event!r}")
+            self._host.log_exception(f"Failed to handle the event {type(event).__name__}")
             effects = []
         self.carry_out(effects)
         self.server.stats.count_step(begin_ms, self._host.monotonic_ms())
@@ -189,7 +189,8 @@ class SentinelDriver:
         try:
             effects = execute(self.server, client, request, begin_ms)
         except Exception:
-            self._host.log_exception(f"Failed to run {request!r:.1000}")
+            # The arguments can be a password.
+            self._host.log_exception(f"Failed to run {request[0]!r:.100}")
             client.reply.error(b"ERR internal error; the sentinel's log tells more")
             return
         self.server.stats.command_ms += self._host.monotonic_ms() - begin_ms

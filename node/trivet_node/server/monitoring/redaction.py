@@ -1,8 +1,9 @@
-"""Hide passwords and user names in requests that MONITOR and the slow log show.
+"""Hide passwords and user names in requests that MONITOR and the slow log show, and users' data in the log.
 
 (Redis: redactClientCommandArgument and its callers, SENSITIVE_CONFIG.)
 """
 
+import re
 from typing import Final
 
 from trivet_node.command import Command
@@ -10,7 +11,10 @@ from trivet_node.command import Command
 _HIDDEN: Final = b"(redacted)"
 # CONFIG SET takes pairs of a name and a value from this argument on. The values of these settings are hidden.
 _HIDDEN_SETTINGS: Final = frozenset(
-    [b"masterauth", b"masteruser", b"requirepass", b"cluster-secret", b"cluster-secret-previous"]
+    [
+        *(b"masterauth", b"masteruser", b"requirepass", b"cluster-secret", b"cluster-secret-previous"),
+        *(b"primaryauth", b"primaryuser", b"tls-key-file-pass", b"tls-client-key-file-pass"),
+    ]
 )
 _FIRST_SETTING: Final = 2
 # For each command, how many arguments are hidden after which word.
@@ -18,6 +22,21 @@ _HIDDEN_AFTER: Final[dict[str, dict[bytes, int]]] = {
     "hello": {b"auth": 2},
     "migrate": {b"auth": 1, b"auth2": 2},
 }
+# Where an error begins to quote a request or a value.
+_QUOTATION: Final = re.compile(rb"""(?<![a-zA-Z])['"]|[`(]|: """)
+# A shorter argument is more likely a word of the error's own text.
+_HIDDEN_MIN_BYTES: Final = 6
+
+
+def without_data(error: bytes, arguments: list[bytes]) -> str:
+    """Return the error of a request for the log and for INFO, whose readers may have no right to keys and values."""
+    if error.startswith(b"ERR unknown command"):
+        return error.partition(b", with args")[0].decode(errors="replace")
+    shown = _QUOTATION.split(error, maxsplit=1)[0]
+    for argument in arguments[1:]:
+        if len(argument) >= _HIDDEN_MIN_BYTES:
+            shown = shown.replace(argument, _HIDDEN)
+    return shown.decode(errors="replace").rstrip()
 
 
 def redacted(command: Command, arguments: list[bytes]) -> list[bytes]:

@@ -24,6 +24,7 @@ from trivet_node.server.execution import receipts
 from trivet_node.server.execution.execute import report_untimed
 from trivet_node.server.scripting import sharing
 from trivet_node.server.scripting.libraries import load_libraries
+from trivet_node.server.monitoring.redaction import without_data
 from trivet_node.server.state import Server
 from trivet_wire import errors
 
@@ -219,7 +220,7 @@ class AofLoader:
         if len(self._client.reply) > _REPLIES_MAX_BYTES:
             self._client.reply.take_parts()
         if error and not self.has_omissions():
-            raise self._failure(command, error)
+            raise self._failure(command, without_data(error, arguments))
         if error:
             self.skipped += 1
             self.first_skipped = self.first_skipped or command.name
@@ -243,13 +244,12 @@ class AofLoader:
         expired = [key for key in keys if database.is_expired(key)]
         for key in expired:
             database.delete_even_expired(key)
-            shown = "(redacted)" if self._server.config.hide_user_data_from_log else repr(key)
-            self._server.log.warning(f"Deleting the expired key {shown} for a command in {self.name} that fails on it")
+            self._server.log.warning(f"Deleting an expired key for a command in {self.name} that fails on it")
         return len(expired) != 0
 
-    def _failure(self, command: Command, error: bytes) -> AofError:
+    def _failure(self, command: Command, error: str) -> AofError:
         return AofError(
             f"The command '{command.name}' between the offsets {self.valid_bytes} and {self.offset()} of the append "
-            f"only file {self.name} fails: {error.decode(errors='replace')!r}. The file was not changed. Start with "
+            f"only file {self.name} fails: {error!r}. The file was not changed. Start with "
             "the settings that it was written with, or copy the folder and remove these bytes."
         )

@@ -16,11 +16,9 @@ from typing import Final
 
 from trivet_node.clients.client import CLOSE_NOW, Client
 from trivet_node.command import CommandError, look_up
+from trivet_node.server.monitoring.redaction import without_data
 from trivet_node.server.state import Server
-from trivet_wire.quoting import quoted
 
-# The end of the backlog that is logged when a command of the primary fails.
-_LOGGED_BACKLOG_BYTES: Final = 256
 _REASON_MAX: Final = 256
 
 
@@ -29,23 +27,13 @@ def command_failed(server: Server, client: Client, arguments: list[bytes], error
     server.stats.unexpected_errors += error_count
     command = look_up(server.propagated_commands, arguments)
     name = "<unknown>" if command is None else command.name
-    error = client.reply.last_error.decode(errors="replace")
-    hides_data = server.config.hide_user_data_from_log
-    if hides_data:
-        # Errors quote keys and arguments. That of an unknown command begins with its name.
-        error = error.partition(", with args" if error.startswith("ERR unknown command") else "'")[0]
+    error = without_data(client.reply.last_error, arguments)
     logged = error[4:] if error.startswith("ERR ") else f"-{error}"
     # Redis' test suite waits for the mark at the start (integration/replication-4).
     server.log.warning(
         f"== CRITICAL == A write of the primary has failed here, so compare their data. The error was '{logged}' "
         f"after processing the command '{name}'",
     )
-    backlog = server.replication.backlog
-    if backlog is not None and backlog.length > 0 and not hides_data:
-        latest = backlog.since(max(backlog.first_offset(), int(backlog.next_offset) - _LOGGED_BACKLOG_BYTES))
-        server.log.warning(f"The last bytes of the replication stream were '{quoted(latest).decode()}'")
-    # INFO shows the reason also to users who may not read the keys and values in the arguments.
-    error = error.partition(", with args")[0]
     if name == "exec" and client.last_command is not None:
         name = client.last_command.name
     stream_failed(server, error if command is None else f"'{name}' failed with {error}")
