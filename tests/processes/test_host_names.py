@@ -30,7 +30,7 @@ def start_node(host, port, *options, program=NODE):
 
 def start_sentinel(host, *lines):
     (host.directory / "sentinel.conf").write_text("".join(f"sentinel {line}\n" for line in lines))
-    host.start(sys.executable, "-m", "trivet_sentinel", host.directory / "sentinel.conf")
+    host.start(sys.executable, "-m", "trivet_sentinel", host.directory / "sentinel.conf", "--protected-mode", "no")
 
 
 @pytest.mark.release

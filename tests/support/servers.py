@@ -50,7 +50,7 @@ OWN_SETTINGS: Final = {
     *("receipts-max-age", "receipts-max-memory", "receipts-max-sessions"),
     "replication-mode",
     *("search-default-dialect", "search-timeout"),
-    *("tls-allow-plain", "tls-auto-reload-interval"),
+    *("tls-allow-plain", "tls-auto-reload-interval", "tls-check-hostname"),
 }
 
 

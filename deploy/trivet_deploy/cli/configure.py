@@ -166,9 +166,7 @@ def _certificate_lines(directory: Path | None, name: str) -> list[Line]:
     settings = TlsSettings(certificate, key, ca_cert_file=authority)
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
     try:
-        context = client_context(settings)
-        context.check_hostname = True
-        client = context.wrap_bio(back, there, server_hostname=name)
+        client = client_context(settings).wrap_bio(back, there, server_hostname=name)
         server = bus_context(settings).wrap_bio(there, back, server_side=True)
         for end in (client, server) * 3:
             with suppress(ssl.SSLWantReadError):

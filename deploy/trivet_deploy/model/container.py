@@ -79,13 +79,13 @@ def further_options(variables: Variables, name: str = "TRIVET_SETTINGS") -> list
     return words
 
 
-def node_lines(variables: Variables, options: Sequence[str], own: Iterable[str], *, requires_secret: bool) -> list[str]:
+def node_lines(variables: Variables, options: Sequence[str], own: Iterable[str]) -> list[str]:
     """Return the lines that a node is given. `own` are those of a file whose secret comes before the variables."""
     lines = [*option_lines(further_options(variables)), *option_lines(options)]
     settings = {name: variables.get(variable, "") for variable, name in _PLAIN_VARIABLES.items()}
     settings |= dict.fromkeys(("requirepass", "masterauth"), variables.get("TRIVET_PASSWORD", ""))
     if (secret := bus_secret(variables)) and "cluster-secret" not in map(name_of, [*own, *lines]):
-        required = variables.get("TRIVET_CLUSTER_SECRET_REQUIRED") or ("yes" if requires_secret else "no")
+        required = variables.get("TRIVET_CLUSTER_SECRET_REQUIRED") or "yes"
         settings |= {"cluster-secret": secret, "cluster-secret-required": required}
         settings["cluster-secret-previous"] = variables.get("TRIVET_CLUSTER_SECRET_PREVIOUS", "")
     return lines + [config_line(name, value) for name, value in settings.items() if value]
@@ -105,7 +105,7 @@ def as_options(lines: Iterable[str]) -> list[str]:
     return [f"--{line}" for line in lines]
 
 
-def node_start(variables: Variables, options: Sequence[str], files: NodeFiles, *, requires_secret: bool) -> Start:
+def node_start(variables: Variables, options: Sequence[str], files: NodeFiles) -> Start:
     """Return how a node starts that keeps its settings and users in its volume. Raises SettingsError."""
     template, saved = _lines(files.template), _lines(files.saved or "")
     own = template if "appendfsync" in (last_start(saved) or {}) else template + saved
@@ -114,7 +114,7 @@ def node_start(variables: Variables, options: Sequence[str], files: NodeFiles, *
         # Only at the first start, because the sentinels decide afterwards.
         primary = variables.get("TRIVET_REPLICA_OF", "").split()
         saved = template + ([config_line("replicaof", *primary)] if primary else [])
-    given = node_lines(variables, options, files.expand(template), requires_secret=requires_secret)
+    given = node_lines(variables, options, files.expand(template))
 
     # A node refuses users in its configuration beside an ACL file, and those of an included file cannot move.
     lines = [line for line in (*template, *saved, *given) if words_of(line) != ["aclfile", USERS_FILE]]

@@ -845,7 +845,7 @@ RULES: Final = (
         "open-bus",
         WARNING,
         open_bus,
-        "Require a cluster-secret (docs/security.md has the steps), or set tls-cluster yes and tls-allow-plain no.",
+        "Set cluster-secret-required yes once all nodes are upgraded, or set tls-cluster yes and tls-allow-plain no.",
     ),
     Rule("one-host", WARNING, one_host, one_host_advice, needs_all_nodes=True),
     Rule("one-zone", WARNING, one_zone, one_zone_advice, needs_all_nodes=True),

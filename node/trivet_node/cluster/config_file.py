@@ -37,6 +37,7 @@ _SHARD_ID: Final = "shard-id"
 _REPLACED: Final = "replaced"
 # Marks a node to which this one owes an introduction (introductions.py).
 _UNMET: Final = "unmet"
+_PROVEN: Final = "proven"
 # Variables that only Trivet has. Each is left out if it is empty.
 _LOST_SLOTS: Final = "lostSlots"
 _LEDGER: Final = "slotLedger"
@@ -66,6 +67,8 @@ def _encode_node(state: ClusterState, node: ClusterNode) -> str:
         auxiliary.append(f"{_REPLACED}=1")
     if node.introduction is Introduction.DUE:
         auxiliary.append(f"{_UNMET}=1")
+    if node.has_proven:
+        auxiliary.append(f"{_PROVEN}=1")
     words = [node.id, ",".join([address, *auxiliary]), format_flags(int(node.flags)), node.primary_id or "-"]
     link = "connected" if node.link_is_up or node is state.myself else "disconnected"
     # The two times are monotonic, so they mean nothing to the next process.
@@ -141,6 +144,7 @@ def _assemble(
             state.predecessor_id = node.id
         if node.metadata.pop(_UNMET, ""):
             node.introduction = Introduction.DUE
+        node.has_proven = node.metadata.pop(_PROVEN, "") != ""
         if lacks_shard_ids:
             node.shard_id = node.primary_id or node.id
         if slots:

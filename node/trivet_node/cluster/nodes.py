@@ -105,6 +105,8 @@ class ClusterNode:
         self.created_ms: int = NEVER
         # Another node has mentioned this one, but no message has come from it yet.
         self.known_by_gossip: bool = False
+        # It has proven the secret of the bus or the password, and so must do that on each further link.
+        self.has_proven: bool = False
         self.introduction: Introduction = Introduction.NEEDLESS
         # When this node last sent it MEET for that.
         self.met_ms: int = NEVER

@@ -1,11 +1,11 @@
 """The two ends of a bus link prove to each other that they know a secret. The secret itself is never sent.
 
     CHALLENGE nonce      once from each end. An end that requires the secret begins; the other only answers.
-    PROOF hmac ...       for each secret of the sender: HMAC-SHA256 of its role and both nonces
+    PROOF hmac ...       for the first two secrets of the sender: HMAC-SHA256 of its role and both nonces
 
 One common secret suffices. Until then, an end that requires it holds the messages of both directions.
 
-- If neither end requires the secret, neither message is sent. So nodes of older versions can take part.
+- If neither end requires the secret, neither message is sent. An exempt peer is challenged, but need not pass.
 - The end that has connected proves first. A stranger who connects gets no HMAC against which to test guesses.
 - The role is part of the HMAC, so a proof cannot be sent back. The nonces bind it to this link.
 - When settings change, the ends send new proofs over the open link. No message is lost.
@@ -39,6 +39,10 @@ class SecretCheck:
 
     def __init__(self, is_initiator: bool, nonce: bytes) -> None:
         self.is_open: bool = True
+        # Whether the peer has proven a secret that was valid at the time.
+        self.was_proven: bool = False
+        self._is_exempt: bool = False
+        self._proof_lasts: bool = False
         self._is_initiator: bool = is_initiator
         self._nonce: bytes = nonce
         self._secrets: list[bytes] = []
@@ -58,13 +62,25 @@ class SecretCheck:
         self._messages: list[list[bytes]] = []
         self._held_bytes: int = 0
 
-    def configure(self, secrets: list[bytes], is_required: bool, now_ms: int) -> None:
-        """Apply the settings: when the link opens, and when they change. Without secrets, none is required."""
+    def configure(
+        self, secrets: list[bytes], is_required: bool, now_ms: int, *, is_exempt: bool = False, lasts: bool = False
+    ) -> None:
+        """Apply the settings: when the link opens, and when they change. Without secrets, no peer can prove one.
+
+        With `lasts`, a proof stays valid although either end changes its secrets.
+        """
         if self._is_configured:
             self._outdated_proofs_until_ms = now_ms + PROOF_TIMEOUT_MS
         self._is_configured = True
         self._secrets = secrets
-        self._is_required = is_required and len(secrets) != 0
+        self._is_required = is_required
+        self._is_exempt = is_exempt
+        self._proof_lasts = lasts
+        self._advance(now_ms)
+
+    def exempt(self, now_ms: int) -> None:
+        """Admit the peer without a proof, until the next configure()."""
+        self._is_exempt = True
         self._advance(now_ms)
 
     def passes(self, message: list[bytes]) -> bool:
@@ -86,7 +102,7 @@ class SecretCheck:
                 self._problem = "its proof is invalid"
             else:
                 self._peer_proofs = message[1:]
-                if self._is_required and now_ms >= self._outdated_proofs_until_ms and not self._is_proven():
+                if self._needs_proof() and now_ms >= self._outdated_proofs_until_ms and not self._is_proven():
                     self._problem = "it has another secret, or none"
         else:
             self._messages.append(message)
@@ -123,18 +139,23 @@ class SecretCheck:
             self._has_challenged = True
             self._output.append(encode_command([_CHALLENGE, self._nonce]))
         is_proven = self._is_proven()
+        self.was_proven = self.was_proven or is_proven
         if self._peer_nonce and (self._is_initiator or self._peer_proofs is not None):
-            proofs: list[bytes] = self._proofs(self._is_initiator) if self._is_initiator or is_proven else []
+            may_prove = self._is_initiator or is_proven
+            proofs: list[bytes] = self._proofs(self._is_initiator)[:_PROOFS_MAX] if may_prove else []
             if self._sent_proofs is None or proofs != self._sent_proofs:
                 self._sent_proofs = proofs
                 self._output.append(encode_command([_PROOF, *proofs]))
         if self.is_open:
             self._timeout_at_ms = now_ms + PROOF_TIMEOUT_MS
-        self.is_open = not self._problem and (is_proven or not self._is_required)
+        self.is_open = not self._problem and (is_proven or not self._needs_proof())
         if self.is_open:
             self._output += self._held_output
             self._held_output = []
             self._held_bytes = 0
+
+    def _needs_proof(self) -> bool:
+        return self._is_required and not self._is_exempt and not (self._proof_lasts and self.was_proven)
 
     def _is_proven(self) -> bool:
         given = self._peer_proofs

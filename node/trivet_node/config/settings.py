@@ -159,6 +159,7 @@ class Config:
     tls_cluster: bool = setting(_YES_NO, False)
     tls_replication: bool = setting(_YES_NO, False)
     tls_allow_plain: bool = setting(_YES_NO, False)
+    tls_check_hostname: bool = setting(_YES_NO, True)
     tls_auth_clients: str = setting(Choice("no", "yes", "optional"), "yes")
     tls_cert_file: str = setting(_TEXT, "", names_file=True)
     tls_key_file: str = setting(_TEXT, "", names_file=True)

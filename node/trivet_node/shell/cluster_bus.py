@@ -35,11 +35,11 @@ from trivet_node.server import cluster
 from trivet_node.server.drivers import ClusterBusControl
 from trivet_node.server.search.cluster.usage import is_in_use
 from trivet_node.server.state import Server
+from trivet_node.shell.bus_guard import BusGuard
 from trivet_node.shell.bus_link import BusLink
 from trivet_node.shell.other_tasks import Duty
 from trivet_node.shell.tls import NodeTls
 from trivet_wire.addresses import BUS_PORT_OFFSET
-from trivet_wire.config_text import to_bytes
 from trivet_wire.host.file_lock import FileLock
 from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import READABLE, WRITABLE, ListenError
@@ -120,7 +120,9 @@ class ClusterBus(ClusterBusControl):
         self._host = host
         self._server = server
         self._machine: ClusterMachine = server.cluster
+        self._guard = BusGuard(server, self._machine)
         self._tls = tls
+        tls.cluster = self._machine
         self._flush_clients = flush
         self._poller = host.open_poller()
         # Listeners and links by file descriptor, and links by number.
@@ -189,13 +191,12 @@ class ClusterBus(ClusterBusControl):
             self._start_task(effect)
 
     def apply_secrets(self) -> None:
-        for link in self._links.values():
-            self._configure_check(link)
+        if self._guard.update():
+            for link in self._links.values():
+                self._configure_check(link)
 
     def _configure_check(self, link: BusLink) -> None:
-        config = self._server.config
-        secrets = [to_bytes(secret) for secret in (config.cluster_secret, config.cluster_secret_previous) if secret]
-        link.check.configure(secrets, config.cluster_secret_required, self._clock.monotonic_ms())
+        self._guard.configure(link, self._clock.monotonic_ms())
         self._write(link, link.check.take_output())
         if not link.check.is_open:
             self._unproven[link.number] = link
@@ -219,8 +220,7 @@ class ClusterBus(ClusterBusControl):
     def _log_refusal(self, link: BusLink, problem: str) -> None:
         if self._clock.monotonic_ms() >= self._next_refusal_log_ms:
             self._next_refusal_log_ms = self._clock.monotonic_ms() + _REFUSAL_LOG_INTERVAL_MS
-            advice = "All nodes need the same cluster-secret"
-            self._host.log("warning", f"Refused {link.peer_host} on the cluster bus: {problem}. {advice}")
+            self._host.log("warning", f"Refused {link.peer_host} on the cluster bus: {self._guard.explain(problem)}")
 
     def _serve(self) -> bool:
         """Serve each ready socket once, and the timer if it is due. Return whether a socket was ready."""
@@ -241,6 +241,8 @@ class ClusterBus(ClusterBusControl):
         while self._full_links:
             self._step(LinkFull(self._full_links.pop()))
         if self._clock.monotonic_ms() >= self._machine.next_deadline():
+            # Many commands can change the password.
+            self.apply_secrets()
             self._step(Tick())
         return bool(events)
 
@@ -326,6 +328,7 @@ class ClusterBus(ClusterBusControl):
 
     def _add_link(self, number: int, sock: socket.socket) -> None:
         """Serve a new connection from now on. Raises OSError if it is closed already."""
+        self.apply_secrets()
         link = BusLink(number, sock, self._host.random_bytes(NONCE_BYTES))
         self._links[number] = link
         self._sockets[sock.fileno()] = link
@@ -363,12 +366,14 @@ class ClusterBus(ClusterBusControl):
                 if link.check.passes(arguments):
                     self._step(Received(link.number, arguments, link.peer_host, link.local_host))
                 else:
-                    link.check.receive(arguments, self._clock.monotonic_ms())
+                    self._guard.receive(link, arguments, self._clock.monotonic_ms())
                     self._follow_check(link)
+            if link.check.was_proven:
+                self._guard.note_proof(link)
             if data:
                 return
             if link.number > 0 and link.number in self._unproven:
-                self._log_refusal(link, "it closed the link without a proof, as releases before 0.3 do")
+                self._log_refusal(link, "it closed the link without a proof")
         except BlockingIOError:
             return
         except OSError:

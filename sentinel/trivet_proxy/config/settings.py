@@ -103,6 +103,7 @@ TLS_SETTINGS: Final[dict[str, Callable[[str], object]]] = {
     **{f"tls-{field.name.replace('_', '-')}": str for field in attrs.fields(TlsSettings)},
     "tls-auth-clients": _one_of("no", "yes", "optional"),
     "tls-allow-plain": _yes_or_no,
+    "tls-check-hostname": _yes_or_no,
     "tls-prefer-server-ciphers": _yes_or_no,
     "tls-auto-reload-interval": _number(0),
 }

@@ -10,6 +10,7 @@ from trivet_sentinel.config.options import BadOption, natural_number, port_numbe
 from trivet_sentinel.config.redis_options import DEFAULT_LINES, UNUSED, WITHOUT_EFFECT
 from trivet_sentinel.machine.state import Options
 from trivet_wire.addresses import Address, fits_in_address
+from trivet_wire.config_text import without_secrets
 from trivet_wire.host.disk import Disk
 from trivet_wire.host.tls import TlsSettings
 from trivet_wire.newer_options import FIXED_OPTIONS, OLDER_NAMES, refusal
@@ -32,7 +33,7 @@ class Directive:
     is_included: bool = False
 
     def error(self, reason: str) -> ConfigError:
-        return ConfigError(f"{self.place}: '{' '.join(self.words)}': {reason}")
+        return ConfigError(f"{self.place}: '{without_secrets(' '.join(self.words))}': {reason}")
 
 
 @attrs.define
@@ -55,7 +56,7 @@ class Config:
     tcp_backlog: int = 511
     tcp_keepalive_s: int = 300
     idle_timeout_s: int = 0
-    protected_mode: bool = False
+    protected_mode: bool = True
     max_clients: int = 10_000
     logfile: str = ""
     syslog_enabled: bool = False
@@ -171,6 +172,7 @@ _TLS_FIELDS: Final[dict[str, Callable[[str], object]]] = {
     **dict.fromkeys(["tls-ca-cert-file", "tls-ca-cert-dir", "tls-dh-params-file", "tls-protocols", "tls-ciphers"], str),
     "tls-auth-clients": _one_of("no", "yes", "optional"),
     "tls-allow-plain": yes_or_no,
+    "tls-check-hostname": yes_or_no,
     "tls-prefer-server-ciphers": yes_or_no,
     "tls-auto-reload-interval": natural_number,
 }

@@ -29,6 +29,8 @@ _SEND_BYTES: Final = 65536
 _CLOSE_TIMEOUT_S: Final = 1.0
 _PAUSE_CHECK_MS: Final = 100
 UNSENT_MAX_BYTES: Final = 32 * 1024 * 1024
+# A refused sentinel shows the error to nobody, and connects again several times a second.
+_REFUSAL_LOG_INTERVAL_MS: Final = 60_000
 
 
 @attrs.define(eq=False)
@@ -54,6 +56,7 @@ class Clients:
         self._config = config
         self._execute = execute
         self._sockets: dict[int, _Incoming] = {}
+        self._next_refusal_log_ms = 0
 
     async def serve(self, stream: Stream) -> None:
         """Serve one client until its connection ends. Its connection errors do not affect other clients."""
@@ -72,7 +75,14 @@ class Clients:
             return errors.TOO_MANY_CLIENTS
         if not self._config.protected_mode or self._server.users.needs_login() or stream.sock.family == AF_UNIX:
             return b""
-        return b"" if is_loopback(stream.sock.getpeername()[0]) else errors.PROTECTED_MODE
+        peer = stream.sock.getpeername()[0]
+        if is_loopback(peer):
+            return b""
+        if self._host.monotonic_ms() >= self._next_refusal_log_ms:
+            self._next_refusal_log_ms = self._host.monotonic_ms() + _REFUSAL_LOG_INTERVAL_MS
+            advice = "Give all sentinels the same requirepass, or set protected-mode no"
+            self._host.log("warning", f"Refused {peer}, because this sentinel is in protected mode. {advice}")
+        return errors.PROTECTED_MODE
 
     async def _serve(self, stream: Stream) -> None:
         if stream.sock.family == AF_UNIX:

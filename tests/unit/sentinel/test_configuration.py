@@ -172,7 +172,7 @@ def test_errors_name_the_file_the_line_and_the_directive(tmp_path: Path, text: s
     path = write(tmp_path, text)
     with pytest.raises(ConfigError) as caught:
         restored(path)
-    directive = text.splitlines()[line - 1]
+    directive = text.splitlines()[line - 1].replace('requirepass "abc', "requirepass (redacted)")
     assert str(caught.value) == f"{path}, line {line}: '{directive.replace(chr(10), '')}': {reason}"
 
 

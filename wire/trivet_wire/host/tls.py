@@ -58,6 +58,7 @@ class TlsSettings:
     # In seconds. With 0, the server does not look for renewed certificates.
     auto_reload_interval: int = 5
     allow_plain: bool = False
+    check_hostname: bool = True
 
 
 def plain_port(port: int, tls_port: int, allow_plain: bool) -> int:
@@ -90,7 +91,7 @@ def server_context(settings: TlsSettings) -> ssl.SSLContext:
 def bus_context(settings: TlsSettings) -> ssl.SSLContext:
     """Return the context for connections that the cluster bus accepts. Raises TlsError.
 
-    The bus has no password, so a peer needs a certificate whatever `auth_clients` says.
+    The bus may have no secret, so a peer needs a certificate whatever `auth_clients` says.
     """
     if not (settings.ca_cert_file or settings.ca_cert_dir):
         raise TlsError("tls-cluster needs an authority to trust. Set tls-ca-cert-file, or else tls-ca-cert-dir.")
@@ -98,12 +99,13 @@ def bus_context(settings: TlsSettings) -> ssl.SSLContext:
 
 
 def client_context(settings: TlsSettings, kind: type[ssl.SSLContext] = ssl.SSLContext) -> ssl.SSLContext:
-    """Return the context for links to other servers. Their certificates are checked, their names are not.
+    """Return the context for links to other servers. It checks their certificates, and by default their names.
 
     A client certificate is used only if its key file is set, too. So CONFIG SET can set them one by one.
     Raises TlsError.
     """
     context = _context(ssl.PROTOCOL_TLS_CLIENT, settings, kind)
+    context.check_hostname = settings.check_hostname
     if settings.client_cert_file and settings.client_key_file:
         password = settings.client_key_file_pass
         _load_certificate(context, "client-", settings.client_cert_file, settings.client_key_file, password)
@@ -114,7 +116,6 @@ def client_context(settings: TlsSettings, kind: type[ssl.SSLContext] = ssl.SSLCo
 
 def _context(protocol: int, settings: TlsSettings, kind: type[ssl.SSLContext] = ssl.SSLContext) -> ssl.SSLContext:
     context = kind(protocol)
-    context.check_hostname = False
     context.verify_flags = VERIFY_FLAGS
     context.sslsocket_class = TlsSocket
     context.options |= ssl.OP_NO_RENEGOTIATION

@@ -63,7 +63,8 @@ class ResumingContext(ssl.SSLContext):
         if self.preferred is not None and not self.preferred.was_refused:
             return self.preferred.wrap_socket(sock, *arguments, **options)
         self.sslsocket_class = _ResumingSocket
-        server = sock.getpeername()
+        # A resumed handshake does not check the name again.
+        server = sock.getpeername(), options.get("server_hostname")
         options["session"] = self._sessions.get(server)
         secured = super().wrap_socket(sock, *arguments, **options)
         assert isinstance(secured, _ResumingSocket)

@@ -171,7 +171,7 @@ async def _ask_node_fully(server: ServerConnection) -> NodeSample:
         unheard=_unheard_nodes(node, known),
         durations={} if isinstance(latency, ErrorReply) else _durations(latency),
         settings={} if isinstance(settings, ErrorReply) else pairs(settings),
-        has_open_bus=bool(known) and not isinstance(access, ErrorReply) and _has_open_bus(as_dict(access)),
+        has_open_bus=bool(known) and not isinstance(access, ErrorReply) and _has_open_bus(as_dict(access), fields),
         users={} if isinstance(users, ErrorReply) else dict(map(_user_digest, users)),
     )
 
@@ -195,10 +195,12 @@ def _unheard_nodes(node: ServerSample, known: Sequence[NodeView]) -> frozenset[A
     return frozenset([*peers, *(Address(link["ip"], int(link["port"])) for link in silent)])
 
 
-def _has_open_bus(settings: dict[bytes, bytes]) -> bool:
+def _has_open_bus(settings: dict[bytes, bytes], info: Mapping[str, str]) -> bool:
     has_password = bool(settings.get(b"requirepass") or settings.get(b"masterauth"))
     has_secret = settings.get(b"cluster-secret") or settings.get(b"cluster-secret-previous")
-    needs_secret = has_secret and settings.get(b"cluster-secret-required") == b"yes"
+    # From release 0.11 on, the password stands in for a secret.
+    release = [int(part) for part in info.get("trivet_version", "").split(".")[:2] if part.isdecimal()]
+    needs_secret = (has_secret or release >= [0, 11]) and settings.get(b"cluster-secret-required") == b"yes"
     needs_tls = settings.get(b"tls-cluster") == b"yes" and settings.get(b"tls-allow-plain") != b"yes"
     return has_password and not needs_secret and not needs_tls
 
@@ -333,11 +335,14 @@ async def meeting_addresses(server: ServerConnection) -> list[Address]:
     """Return the addresses of a node for CLUSTER MEET.
 
     Redis takes no host name there. Trivet does, which helps if the name is known only inside the cluster's network.
+    With TLS on the bus, the name is also what the node's certificate has.
     """
     address = await internal_address(server)
-    if address != server.address:
+    if address != server.address or (found := await server.runtime.resolve(address)) == [address]:
         return [address]
-    return await server.runtime.resolve(address)
+    tls, info = await server.call_all([("CONFIG", "GET", "tls-cluster"), ("INFO", "server")])
+    has_tls = not isinstance(tls, ErrorReply) and as_dict(tls).get(b"tls-cluster") == b"yes"
+    return [address] if has_tls and "trivet_version" in info_fields(checked(info)) else found
 
 
 async def _ask_shard_nodes(server: ServerConnection) -> list[ShardNode]:

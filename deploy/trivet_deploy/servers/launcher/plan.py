@@ -351,6 +351,9 @@ def start_options(
 
 def _tls_lines(server: ServerPlan, plan: ClusterPlan) -> list[Line]:
     lines: list[Line] = [("tls-port", server.tls_port)]
+    if plan.options.announce:
+        # The authority has issued one certificate, and the cluster may announce another host since.
+        lines.append(("tls-check-hostname", "no"))
     if plan.shape.is_cluster or plan.options.sentinel_tls:
         lines.append(("tls-replication", "yes"))
     if plan.shape.is_cluster and isinstance(server, NodePlan):

@@ -153,7 +153,8 @@ def test_certificates(tmp_path):
 
 def test_a_bus_that_is_open_during_the_switch_to_tls(tmp_path):
     install(tmp_path, trustme.CA(), HOST)
-    options = ("--masterauth", "word", "--tls-cluster", "yes", "--tls-allow-plain", "yes")
+    options = ("--masterauth", "word", "--cluster-secret-required", "no")
+    options += ("--tls-cluster", "yes", "--tls-allow-plain", "yes")
     with (
         start_node(tmp_path, *tls_options(tmp_path), *options) as node,
         advised(node, "open-bus", "tls-cluster yes", "tls-allow-plain no") as settings,

@@ -99,10 +99,10 @@ def test_without_a_server_the_status_is_unknown() -> None:
     assert "nothing was checked" in result.stderr
 
 
-def test_a_password_without_a_required_secret_leaves_the_bus_open() -> None:
+def test_a_node_that_requires_no_secret_has_an_open_bus() -> None:
     with LocalCluster(primaries=1, replicas=0, password="hidden") as local:
         (server,) = local.servers
-        for secret, required, is_open in (("", "yes", True), ("hidden", "no", True), ("hidden", "yes", False)):
+        for secret, required, is_open in (("", "yes", False), ("", "no", True), ("hidden", "no", True)):
             server.call("CONFIG", "SET", "cluster-secret", secret, "cluster-secret-required", required)
             output = check(server.address.port, "--password", "hidden").output
             assert ("warning open-bus" in output) == is_open

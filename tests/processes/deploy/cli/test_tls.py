@@ -123,6 +123,7 @@ def test_the_bus_and_replication_work_between_nodes_that_are_one_step_apart(tmp_
     install(tmp_path, trustme.CA())
     options = ("--cluster-enabled", "yes", "--cluster-secret", "secret", "--cluster-secret-required", "yes")
     options += ("--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes")
+    options += ("--cluster-announce-ip", "localhost")
     with start_trivet_node(tmp_path, *options) as first, start_trivet_node(tmp_path, *options) as second:
         urls = {node: f"redis://localhost:{node.port}" for node in (first, second)}
 

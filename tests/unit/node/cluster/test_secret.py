@@ -58,7 +58,7 @@ def test_messages_pass_only_with_a_common_secret_or_if_none_is_required():
     for first, second in itertools.product(settings, repeat=2):
         initiator, acceptor = End(True, *first), End(False, *second)
         talk(initiator, acceptor)
-        is_asked = all(first) or all(second)
+        is_asked = first[1] or second[1]
         is_admitted = not is_asked or bool(set(first[0]) & set(second[0]))
         assert acceptor.handled + initiator.handled == ([[b"PING"], [b"PONG"]] if is_admitted else []), (first, second)
         assert any(end.check.problem(0, LIMIT) for end in (initiator, acceptor)) != is_admitted
@@ -68,7 +68,7 @@ def test_messages_pass_only_with_a_common_secret_or_if_none_is_required():
 
 @pytest.mark.parametrize("order", [1, -1])
 def test_introduction_rotation_and_removal_lose_no_message(order):
-    ends = End(True, []), End(False, [])
+    ends = End(True, [], False), End(False, [], False)
     for step, end in itertools.product(STEPS, ends[::order]):
         end.check.configure(*step, 0)
         talk(*ends)
