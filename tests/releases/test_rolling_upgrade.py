@@ -230,6 +230,7 @@ def test_the_first_upgraded_primary_serves(release, tmp_path):
 
 @pytest.mark.nightly(but_every=3)
 @pytest.mark.release
+@pytest.mark.parametrize("release", cases(RELEASES[RELEASES.index("0.3") :]), indirect=True)
 def test_a_new_replica_takes_over_from_an_old_primary_with_a_password(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1) as (primary, replica):
         upgrade(replica)

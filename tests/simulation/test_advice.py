@@ -155,9 +155,9 @@ def test_zones_and_the_hosts_of_voters():
 def test_an_open_bus(monkeypatch):
     monkeypatch.setenv("TRIVET_PASSWORD", "word")
     with LocalCluster(2, 0, server="simulated", password="word", settings={"cluster-secret": ""}) as cluster:
-        with advised(cluster.nodes[0], "open-bus", "Require a cluster-secret"):
-            for step in ("cluster-secret-required no cluster-secret SECRET", "cluster-secret-required yes"):
-                for server in cluster.servers:
-                    run(server, f"CONFIG SET {step}")
+        assert advice_of(cluster.nodes[0], "open-bus") is None
+        run(cluster.servers[0], "CONFIG SET cluster-secret-required no")
+        with advised(cluster.nodes[0], "open-bus", "cluster-secret-required yes"):
+            run(cluster.servers[0], "CONFIG SET cluster-secret-required yes")
         time.sleep(5)
         assert advice_of(cluster.nodes[0], "no-link") is None

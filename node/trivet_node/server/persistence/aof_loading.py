@@ -22,9 +22,9 @@ from trivet_node.receipts.records import MARK
 from trivet_node.replication.writes import is_write
 from trivet_node.server.execution import receipts
 from trivet_node.server.execution.execute import report_untimed
+from trivet_node.server.monitoring.redaction import without_data
 from trivet_node.server.scripting import sharing
 from trivet_node.server.scripting.libraries import load_libraries
-from trivet_node.server.monitoring.redaction import without_data
 from trivet_node.server.state import Server
 from trivet_wire import errors
 
