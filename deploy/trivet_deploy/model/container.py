@@ -148,7 +148,7 @@ def node_start(variables: Variables, options: Sequence[str], files: NodeFiles) -
 def sentinel_start(variables: Variables, saved: str) -> Start:
     """Return how a sentinel starts from its saved file."""
     lines, given = _merged(_lines(saved), [], sentinel_lines(variables, logs_in=True), name_of, list)
-    if "protected-mode" not in map(name_of, lines):
+    if {"protected-mode", "include"}.isdisjoint(map(name_of, lines)):
         # As for the image's nodes, the published ports decide who gets in. Files from before 0.11 lack this line.
         lines.append("protected-mode no")
     return Start(as_options(given), _text(lines))

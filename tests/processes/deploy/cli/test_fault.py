@@ -119,7 +119,7 @@ def test_a_request_needs_the_token_and_must_not_come_from_a_web_page(node):
         ("--faults-port 0", None, "need --faults"),
         ("--faults", "short", "12 to 200"),
         ("--faults-bind a", None, "octets"),
-        ("--faults-bind 0.0.0.0", None, "they need --password"),
+        ("--faults --faults-bind 0.0.0.0", None, "they need --password"),
     ],
 )
 def test_wrong_options_start_nothing(options, token, error):
