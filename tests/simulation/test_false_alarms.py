@@ -118,6 +118,7 @@ def test_a_replica_stops_between_its_saved_claim_and_its_new_role(simulate):
     system.expect(lambda: not replica.is_up, "the election")
     replica.start()
     system.expect(lambda: served(replica), "the new primary to serve")
+    demand(system, replica, "SET", "{b}first", 1)
     assert Reason.LAG in check(load)
 
 

@@ -76,7 +76,7 @@ def restore(server: Server, files: LoadedFiles) -> None:
         saved = attrs.evolve(saved, offset=0, boot_id="", is_durable=False)
     server.synchronous.restore(saved, myself, loaded_offset)
     if may_be_overwritten and reason:
-        server.synchronous.in_sync.overwritten_in = saved.record
+        server.synchronous.in_sync.note_overwritten_files()
 
 
 def save(server: Server, *, is_final: bool = False, expects_snapshot: bool = False) -> None:

@@ -133,6 +133,10 @@ class InSyncSet:
         if is_candidate:
             self.request_promotion()
 
+    def note_overwritten_files(self) -> None:
+        """Call this after restore(), if an older copy may have replaced the node's files."""
+        self.overwritten_in = self.configuration
+
     def rename(self, myself: Member) -> None:
         self.myself = myself
 
