@@ -236,9 +236,12 @@ def test_a_base_that_is_a_link_to_the_snapshot_becomes_a_copy(tmp_path: Path) ->
         node.stop()
         snapshot = node.directory / "dump.rdb"
         snapshot.hardlink_to(node.directory / "appendonlydir/appendonly.aof.1.base.rdb")
+        # The releases that made such links kept no note of their snapshot.
+        (node.directory / "appendonlydir/appendonly.aof.snapshot").unlink()
         node.start()
         snapshot.write_bytes(b"overwritten in place")
         node.kill()
+        snapshot.unlink()
         node.start()
         assert node.call("GET", "balance") == b"100"
 

@@ -43,7 +43,7 @@ class _Note:
     snapshot: str = ""
     # When a snapshot began that may have replaced that one, in Unix seconds: a crash can come before the next note.
     saving_s: int = -1
-    # The names and sizes with which the files have ended, else empty. So a later change, even by Redis, voids that.
+    # The names and sizes with which the files have ended, else empty.
     ended: str = ""
 
 
@@ -173,16 +173,18 @@ class NewerFile:
 
     def _read_note(self) -> _Note | None:
         try:
-            return _Note(**json.loads(self._disk.read(self._path("snapshot"))))
+            note = _Note(**json.loads(self._disk.read(self._path("snapshot"))))
         except (OSError, ValueError, TypeError):
             return None
+        # Otherwise a program that keeps no note has used the directory since, such as Redis.
+        return note if note.ended in ("", self._sizes()) else None
 
     def _is_own(self) -> bool:
         note = self._note
         return note is not None and (note.snapshot == self._fingerprint() or note.saving_s == self._began_s())
 
     def _has_ended(self) -> bool:
-        return self._note is not None and self._note.ended != "" and self._note.ended == self._sizes()
+        return self._note is not None and self._note.ended != ""
 
     def _snapshot(self) -> Path:
         return self._disk.absolute(self._config.dbfilename)

@@ -53,4 +53,4 @@ def test_rewritten_hosts_are_read_back(host, others):
 
 
 def test_a_rewrite_replaces_a_user_after_a_tab():
-    assert rewrite("user\tann on\n", Config(), users=["user ann off"]) == "user ann off\n"
+    assert rewrite("appendonly no\nuser\tann on\n", Config(), users=["user ann off"]) == "appendonly no\nuser ann off\n"
