@@ -153,7 +153,11 @@ MENDS = {
         (*WATCHED, "1 replicas", "absent replica", "restart of everything"),
     ),
     "a blocked bus port": Mend(
-        isolation, "is_isolated", returning(False), "not served", ("sentinels", "3 shards", "lasting blocked bus port")
+        isolation,
+        "is_isolated",
+        returning(False),
+        "not served",
+        ("async", "sentinels", "3 shards", "lasting blocked bus port"),
     ),
     "an empty primary in a cluster": Mend(
         shards, "has_stranger_as_primary", returning(False), "not served", (*WATCHED, "shards", "lasting empty disk")
