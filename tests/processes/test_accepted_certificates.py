@@ -20,7 +20,7 @@ from trivet_wire.client_tls import for_connection
 from trivet_wire.host.tls import TlsSettings, bus_context, client_context, server_context
 
 NEW_DEFAULTS = ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
-CHECK_NAMES = {"client", "tool", "probe"}
+CHECK_NAMES = {"client", "tool", "probe", "replica"}
 ALL = CHECK_NAMES | {"kit", "replica", "bus"}
 
 
@@ -54,6 +54,7 @@ def accepting(files, name="localhost"):
     authority = str(files / "ca.crt")
     settings = TlsSettings(str(files / "tls.crt"), str(files / "tls.key"), ca_cert_file=authority, auth_clients="no")
     server, peer = server_context(settings), client_context(settings)
+    peer.check_hostname = False
     peer.verify_mode = ssl.CERT_NONE
     pairs = {
         "client": (Client.from_url(f"rediss://localhost?ssl_ca_certs={quote(authority)}").options.tls, server),

@@ -54,7 +54,8 @@ def handshake_rounds(client, server):
     near, far = socket.socketpair()
     near.setblocking(False)
     far.setblocking(False)
-    with client.wrap_socket(near, do_handshake_on_connect=False) as link, accept_with(far, server) as accepted:
+    link = client.wrap_socket(near, server_hostname=HOST, do_handshake_on_connect=False)
+    with link, accept_with(far, server) as accepted:
         for rounds in range(3):
             with contextlib.suppress(ssl.SSLWantReadError):
                 link.do_handshake()

@@ -211,7 +211,7 @@ class AofLoader:
             # Redis' test suite waits for this line (integration/aof).
             raise AofError(f"Unknown command '{name}' reading the append only file {self.name}", is_unsupported=True)
         if not command.accepts(arguments):
-            raise self._failure(command, errors.wrong_arity(command.name))
+            raise self._failure(command, errors.wrong_arity(command.name).decode())
         error = self._call(command, arguments)
         if error and self._delete_expired(command.keys(arguments)):
             error = self._call(command, arguments)
