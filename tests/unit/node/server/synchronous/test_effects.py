@@ -260,6 +260,24 @@ def test_a_replica_acknowledges_nothing_after_the_end():
     assert not of_kind(Acknowledge, replica().learn(ENDED))
 
 
+@pytest.mark.parametrize(("record", "is_synchronous"), [(None, False), (BOTH, True), (ENDED, False)])
+def test_a_node_that_names_no_mode_has_that_of_its_configuration(record, is_synchronous):
+    assert Node(B, record).meet_sentinels().machine.is_shard_synchronous() == is_synchronous
+
+
+def test_only_the_primary_of_a_new_shard_takes_the_mode_of_its_cluster():
+    def takes_it(record, is_to_primary):
+        node = Node(A, record)
+        node.voting.receive(0, Report("x-1", Vote(record), is_to_primary=is_to_primary, is_cluster_synchronous=True), 0)
+        return node.machine.is_shard_synchronous()
+
+    assert takes_it(None, True)
+    # A replica follows its primary, which may name `async`.
+    assert not takes_it(None, False)
+    # An operator has ended the mode in this shard.
+    assert not takes_it(ENDED, True)
+
+
 # Slots.
 
 

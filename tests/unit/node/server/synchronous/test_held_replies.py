@@ -149,6 +149,16 @@ def test_a_stall_does_not_end_while_the_own_file_lacks_writes(primary):
     assert not primary.held.has_recovered()
 
 
+def test_a_member_that_delays_all_output_is_slow_until_the_primary_ceases_to_wait_for_it(primary):
+    assert not primary.acknowledgements.is_slow("b", primary.now_ms)
+    for _ in range(60):
+        primary.write()
+        primary.answer(primary.member)
+    assert primary.acknowledgements.is_slow("b", primary.now_ms)
+    primary.held.serve([], TIMEOUT_MS, primary.now_ms)
+    assert not primary.acknowledgements.is_slow("b", primary.now_ms)
+
+
 def test_large_replies_to_reads_slow_their_clients_down_as_writes_do(primary):
     primary.write()
     assert not primary.held.is_full()
