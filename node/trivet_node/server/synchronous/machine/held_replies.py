@@ -206,9 +206,9 @@ class HeldReplies:
         return max(0, self.now_ms - self.acknowledgements.progress[member].answered_ms)
 
     def has_all_acknowledged(self, member: str) -> bool:
-        """Return whether a replica is connected, and has stored every write that a client may have seen."""
+        """Return whether a replica has granted a lease, and has stored every write that a client may have seen."""
         progress = self.acknowledgements.progress[member]
-        return progress.replica is not None and progress.lease_end_ms >= 0 and progress.offset >= self._shown_offset
+        return progress.lease_end_ms >= 0 and progress.offset >= self._shown_offset
 
     def waiting_ms(self) -> int:
         """Return for how long the oldest output has been held."""
@@ -223,7 +223,7 @@ class HeldReplies:
     def has_recovered(self) -> bool:
         """Return whether new output would leave before the timeout again."""
         is_late = any(self.silence_ms(member) > self._timeout_ms // 2 for member in self.acknowledgements.awaited)
-        return not self.must_hold or (self._own_offset == self._offset and not is_late)
+        return self._own_offset == self._offset and not is_late
 
     def held_clients(self) -> list[Client]:
         return list({client.id: client for batch in self._batches for client in batch.clients}.values())

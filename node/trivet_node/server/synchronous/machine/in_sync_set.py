@@ -126,7 +126,8 @@ class InSyncSet:
         return self.proposal is not None and not self.proposal.members
 
     def may_acknowledge(self) -> bool:
-        return self.configuration is not None and bool(self.members()) and self._source == self.configuration.primary
+        decided = self.configuration
+        return decided is not None and bool(decided.members) and self._source == decided.primary
 
     def restore(self, myself: Member, configuration: Record | None, loaded_offset: int, is_candidate: bool) -> None:
         self.myself, self.configuration, self.loaded_offset = myself, configuration, loaded_offset
@@ -149,7 +150,7 @@ class InSyncSet:
 
     def request_promotion(self, accepts_loss: bool = False) -> None:
         """Replace the present primary, if this node is a member. With `accepts_loss`, also if it is none."""
-        if self.configuration is not None and self.members():
+        if self.configuration is not None and self.configuration.members:
             self._replaces = self.configuration.primary
             self._accepts_loss = self._accepts_loss or accepts_loss
 
@@ -167,7 +168,8 @@ class InSyncSet:
             self._lead(decided, facts)
         else:
             self._follow(decided, facts)
-        if self.proposal is not None and self.proposal != earlier:
+        if self.proposal != earlier:
+            assert self.proposal is not None, "compare: a proposal stands until the next version is decided"
             self._assert_permitted(self.proposal)
 
     def _check_overwritten_files(self) -> None:
@@ -253,7 +255,7 @@ class InSyncSet:
             self.proposal = decided.successor(myself, (myself,))
         else:
             self._replaces = None
-            if self.is_listed() and not self.is_member():
+            if not self.is_member():
                 self.proposal = self.proposal or self._return_notice(decided)
         self.state = (
             State.PROMOTING if self.proposal is not None and self.proposal.primary == self.myself else State.FOLLOWS
@@ -270,6 +272,7 @@ class InSyncSet:
         return longest.node == self.myself.node and all(has_returned(one) for one in members)
 
     def _return_notice(self, decided: Record) -> Record | None:
+        """Return None if `decided` has this node's offset already, or does not list the node."""
         if all(has_returned(one) for one in decided.members if one.node == self.myself.node):
             return None
         return decided.successor(decided.primary, self._with_own_offset(decided))

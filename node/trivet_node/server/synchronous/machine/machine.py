@@ -324,7 +324,7 @@ class SyncMachine:
     def _name_step(self, before: Record, now: Record) -> Iterator[Effect]:
         """Tell a simulation which change this node has made, so that it can aim a fault at this moment."""
         myself = self.in_sync.myself
-        if now.primary == myself and self.in_sync.state is State.PROMOTING and self.in_sync.proposal is None:
+        if self.in_sync.state is State.PROMOTING and self.in_sync.proposal is None:
             yield Reach(_WAITS_FOR_LEASES)
         elif now.primary == before.primary == myself and len(now.members) != len(before.members):
             yield Reach(_ADDED if len(now.members) > len(before.members) else _REMOVED if now.members else MODE_ENDED)
