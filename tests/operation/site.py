@@ -28,6 +28,8 @@ from trivet_wire.reply_parsing import as_dict, info_fields
 from trivet_wire.reply_reader import checked
 
 TIMEOUT_S: Final = 90.0
+# Results of durability().
+DURABLE, LIKE_REDIS = {("sync", "always", "2")}, {("async", "everysec", None)}
 _FIRST_KEYS: Final = 1000
 
 
@@ -216,3 +218,13 @@ def used_site(directory: Path, *options: object, password: str = "") -> Iterator
         site.trivet("cluster", "rebalance", site.address, "--weight", f"{promoted}=1.15", "--yes")
         site.wait_until_settled()
         yield site
+
+
+def durability(site, addresses=()):
+    """Return the mode, `appendfsync` and the number of members that the nodes have."""
+    found = set()
+    for address in addresses or [node.address for node in site.plan.nodes]:
+        info = info_fields(site.call(address, "INFO", "replication"))
+        appendfsync = site.call(address, "CONFIG", "GET", "appendfsync")[1].decode()
+        found.add((info["replication_mode"], appendfsync, info.get("sync_members") if "sync_state" in info else None))
+    return found

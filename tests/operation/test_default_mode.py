@@ -6,18 +6,16 @@ import stat
 
 import pytest
 
-from tests.operation.site import TIMEOUT_S, Site
+from tests.operation.site import DURABLE, LIKE_REDIS, TIMEOUT_S, Site, durability
 from tests.releases.servers import running, server_of
 from tests.releases.versions import CHECKOUT
 from tests.support.processes import HOST, wait_until
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.supervisor.processes import kill_all
 from trivet_wire.addresses import Address
-from trivet_wire.reply_parsing import info_fields
 
 pytestmark = pytest.mark.long
 
-DURABLE, LIKE_REDIS = {("sync", "always", "2")}, {("async", "everysec", None)}
 LAYOUTS = pytest.mark.parametrize("layout", ["--primaries=1", "--no-cluster"])
 
 
@@ -25,16 +23,6 @@ LAYOUTS = pytest.mark.parametrize("layout", ["--primaries=1", "--no-cluster"])
 def site(tmp_path):
     with contextlib.closing(Site(tmp_path)) as site:
         yield site
-
-
-def durability(site, addresses=()):
-    """Return the mode, `appendfsync` and the number of members that the nodes have."""
-    found = set()
-    for address in addresses or [node.address for node in site.plan.nodes]:
-        info = info_fields(site.call(address, "INFO", "replication"))
-        appendfsync = site.call(address, "CONFIG", "GET", "appendfsync")[1].decode()
-        found.add((info["replication_mode"], appendfsync, info.get("sync_members") if "sync_state" in info else None))
-    return found
 
 
 def primary(site):

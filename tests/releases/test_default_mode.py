@@ -4,8 +4,7 @@ import contextlib
 
 import pytest
 
-from tests.operation.site import Site
-from tests.operation.test_default_mode import DURABLE, LIKE_REDIS, durability
+from tests.operation.site import DURABLE, LIKE_REDIS, Site, durability
 from tests.releases.servers import running, server_of, upgrade
 from tests.releases.versions import install, output_of
 from tests.support.processes import HOST

@@ -65,7 +65,7 @@ def set_(server: Server, client: Client, arguments: list[bytes]) -> None:
     if "notify_keyspace_events" in values:
         shared_events.note_config_set(server, client)
     if "replication_mode" in values:
-        server.synchronous.is_mode_adopted = False
+        synchronous.note_named_mode(server)
     _warn_without_effect(server, rows)
     synchronous.advance(server)
     if "requirepass" in values:

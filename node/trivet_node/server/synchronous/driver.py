@@ -120,6 +120,7 @@ def require_member(server: Server) -> None:
         read_configuration(server)
         raise CommandError(
             b"ERR This node is no member of the in-sync set, and may lack acknowledged writes. "
+            b"While its primary works, wait until INFO shows sync_is_member:1. "
             b"If all members have lost their data, FAILOVER ACCEPT-LOSS replaces the data of the whole shard by its own"
         )
 
@@ -152,6 +153,12 @@ def check_invariants(server: Server) -> None:
     server.held_replies.check_invariants()
     if server.checks & (CHECK_LOADING | CHECK_BUSY) == 0:
         _assert_rules(server)
+
+
+def note_named_mode(server: Server) -> None:
+    """Call this when the user has set `replication-mode`: the node no longer follows its shard's mode."""
+    machine = server.synchronous
+    machine.is_mode_adopted = False
 
 
 def _adopt_mode(server: Server) -> None:
