@@ -66,6 +66,9 @@ class BusNode(TestNode):
         """Serve as the only member of a shard with synchronous replication, which has a ledger of its slots."""
         self.run("CONFIG SET appendonly yes")
         aof.rewrite_ended(self.server, True)
+        # A ledger begins when the other primaries have confirmed the slots.
+        for node in self.state.other_nodes():
+            node.claim_confirmed_ms = self.state.now_ms
         output_commit.serve(self.server, [], 3000)
         output.prepare(self.server)
 

@@ -11,8 +11,8 @@ def text_without_commas(page):
 
 def test_the_lost_writes_are_those_of_the_table_of_drills():
     row = re.search(r"\| `?partition-primary`? \|([^|]*\|[^|]*)\|", text_without_commas("docs/drill-results.md"))[1]
-    default, synchronous = re.findall(r"\d+ of \d+", row)
-    assert re.findall(r"lost (\d+ of \d+)", text_without_commas("README.md")) == [default, synchronous]
+    asynchronous, synchronous = re.findall(r"\d+ of \d+", row)
+    assert re.findall(r"lost (\d+ of \d+)", text_without_commas("README.md")) == [synchronous, asynchronous]
 
 
 def test_the_speed_is_that_of_the_page_of_performance():

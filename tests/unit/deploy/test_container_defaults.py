@@ -4,8 +4,8 @@ import sys
 
 import pytest
 
+from tests.support.contained_servers import Node, Sentinel
 from tests.support.entry_point import Volume
-from tests.unit.deploy.test_container import Node, Sentinel
 from trivet_deploy.cli import container as entry_point
 from trivet_node.config.loading import load_config
 from trivet_node.system.config_files import read_config_files

@@ -84,6 +84,7 @@ def test_a_node_proposes_nothing_before_it_has_saved_its_state(shard):
 
 
 def test_the_data_is_on_disk_before_a_node_proposes_to_be_the_only_copy(shard):
+    shard.node.run("CONFIG SET appendfsync everysec")
     shard.node.run("SET first 1")
     assert b"first" not in shard.node.host.aof_synced
     shard.node.run("CONFIG SET replication-mode sync")
