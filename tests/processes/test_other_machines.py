@@ -173,6 +173,20 @@ def test_a_cluster_with_a_password_is_upgraded_node_by_node(hosts):
     assert first.received() == 0
 
 
+def test_a_required_secret_excuses_no_member_even_if_it_is_the_password(hosts):
+    member, other = nodes = [Server(host, 7001, *CLUSTER, *OPEN) for host in hosts]
+    other.call("CLUSTER", "MEET", A, 7001)
+    wait_until_linked(*nodes)
+    member.stop()
+    member.password = "word"
+    member.start(CHECKOUT, "--requirepass", "word", "--cluster-secret", "word")
+    wait_until(lambda: f"Refused {B}" in member.log() or member.received(), TIMEOUT_S, "the member has decided")
+    assert member.received() == 0
+    # The password alone proves such a secret.
+    other.call("CONFIG", "SET", "masterauth", "word")
+    wait_until_linked(*nodes)
+
+
 def test_a_sentinel_serves_another_machine_only_with_a_password(hosts):
     a, b = hosts
     lines = ["sentinel monitor m 127.0.0.1 7001 1", "sentinel auth-pass m word"]

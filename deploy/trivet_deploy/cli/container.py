@@ -113,6 +113,12 @@ def node_arguments(*arguments: str) -> list[str]:
     """Return the arguments of `trivet node`. With the file /data/node.conf, bring the volume's files up to date."""
     file, options = _split(arguments)
     saved, template = DATA / "node.conf", TEMPLATES / "node.conf"
+    # The marker says that the node has had a secret since its first start. With another configuration file, the node's
+    # data can be anywhere.
+    marker = DATA / "cluster-secret-required"
+    is_from_image = file == [str(template)] or (file == [str(saved)] and not saved.exists())
+    if is_from_image and container.bus_secret(os.environ) and not (DATA / "nodes.conf").exists():
+        marker.touch()
     if file == [str(saved)] and not container.is_foreign_cluster_file((text := _read(saved)) or ""):
         from trivet_node.config.settings import SETTINGS  # noqa: PLC0415 (a sentinel does without the node)
 
@@ -123,19 +129,19 @@ def node_arguments(*arguments: str) -> list[str]:
             expand=_expanded,
             main_name=lambda name: SETTINGS[name].name if name in SETTINGS else name,
         )
-        start = container.node_start(os.environ, options, files)
+        start = container.node_start(os.environ, options, files, has_had_secret=marker.exists())
         if _save(start, saved):
             return [*file, *start.options]
-    return [*file, *_with_variables(file, options)]
+    return [*file, *_with_variables(file, options, has_had_secret=marker.exists())]
 
 
-def _with_variables(file: list[str], options: list[str]) -> list[str]:
+def _with_variables(file: list[str], options: list[str], *, has_had_secret: bool = False) -> list[str]:
     """Return the options of a node whose file is the user's own. A first or last `-` stands for standard input."""
     reads_input = "-" in options[:1] + options[-1:]
     if reads_input:
         options = options[1:] if options[0] == "-" else options[:-1]
     own = _lines_in(file)
-    lines = container.node_lines(os.environ, options, own)
+    lines = container.node_lines(os.environ, options, own, has_had_secret=has_had_secret)
     return ["-"] * reads_input + as_options(container.mode_defaults(os.environ, own + lines) + lines)
 
 

@@ -35,6 +35,7 @@ _LAST_START: Final = "# From outside at the last start: "
 # Among those digests, that of `requirepass`, wherever it was set.
 _IN_EFFECT: Final = "password in effect"
 _DEFAULT_USER: Final = "user default"
+_SECRET_VARIABLE: Final = "TRIVET_CLUSTER_SECRET"
 _PLAIN_VARIABLES: Final = {
     "TRIVET_REPLICATION_MODE": "replication-mode",
     "TRIVET_HOST_ID": "host-id",
@@ -79,14 +80,19 @@ def further_options(variables: Variables, name: str = "TRIVET_SETTINGS") -> list
     return words
 
 
-def node_lines(variables: Variables, options: Sequence[str], own: Iterable[str]) -> list[str]:
-    """Return the lines that a node is given. `own` are those of a file whose secret comes before the variables."""
+def node_lines(variables: Variables, options: Sequence[str], own: Iterable[str], *, has_had_secret: bool) -> list[str]:
+    """Return the lines that a node is given. `own` are those of a file whose secret comes before the variables.
+
+    Without `has_had_secret`, the password alone does not become the secret, because the other nodes may still lack it.
+    It guards the bus all the same, but admits those members.
+    """
     lines = [*option_lines(further_options(variables)), *option_lines(options)]
     settings = {name: variables.get(variable, "") for variable, name in _PLAIN_VARIABLES.items()}
     settings |= dict.fromkeys(("requirepass", "masterauth"), variables.get("TRIVET_PASSWORD", ""))
     if (secret := bus_secret(variables)) and "cluster-secret" not in map(name_of, [*own, *lines]):
-        required = variables.get("TRIVET_CLUSTER_SECRET_REQUIRED") or "yes"
-        settings |= {"cluster-secret": secret, "cluster-secret-required": required}
+        if has_had_secret or any(value for name, value in variables.items() if name.startswith(_SECRET_VARIABLE)):
+            settings["cluster-secret"] = secret
+        settings["cluster-secret-required"] = variables.get("TRIVET_CLUSTER_SECRET_REQUIRED") or "yes"
         settings["cluster-secret-previous"] = variables.get("TRIVET_CLUSTER_SECRET_PREVIOUS", "")
     return lines + [config_line(name, value) for name, value in settings.items() if value]
 
@@ -98,14 +104,14 @@ def mode_defaults(variables: Variables, own: Iterable[str]) -> list[str]:
 
 
 def bus_secret(variables: Variables) -> str:
-    return variables.get("TRIVET_CLUSTER_SECRET") or variables.get("TRIVET_PASSWORD", "")
+    return variables.get(_SECRET_VARIABLE) or variables.get("TRIVET_PASSWORD", "")
 
 
 def as_options(lines: Iterable[str]) -> list[str]:
     return [f"--{line}" for line in lines]
 
 
-def node_start(variables: Variables, options: Sequence[str], files: NodeFiles) -> Start:
+def node_start(variables: Variables, options: Sequence[str], files: NodeFiles, *, has_had_secret: bool) -> Start:
     """Return how a node starts that keeps its settings and users in its volume. Raises SettingsError."""
     template, saved = _lines(files.template), _lines(files.saved or "")
     own = template if "appendfsync" in (last_start(saved) or {}) else template + saved
@@ -114,7 +120,7 @@ def node_start(variables: Variables, options: Sequence[str], files: NodeFiles) -
         # Only at the first start, because the sentinels decide afterwards.
         primary = variables.get("TRIVET_REPLICA_OF", "").split()
         saved = template + ([config_line("replicaof", *primary)] if primary else [])
-    given = node_lines(variables, options, files.expand(template))
+    given = node_lines(variables, options, files.expand(template), has_had_secret=has_had_secret)
 
     # A node refuses users in its configuration beside an ACL file, and those of an included file cannot move.
     lines = [line for line in (*template, *saved, *given) if words_of(line) != ["aclfile", USERS_FILE]]

@@ -6,8 +6,8 @@
     neither            be on loopback, unless protected-mode is off
 
 A running cluster gets its password node by node, and release 0.10 does not prove one. So a member that has never proven
-anything is admitted by its ID, which a stranger does not know. Its first proof ends that for good. Only a secret other
-than the password is demanded of every member.
+anything is admitted by its ID, which a stranger does not know. Its first proof ends that for good. A required
+cluster-secret is demanded of every member.
 
 A link that has proven a password stays open when the password changes, as a client stays logged in.
 """
@@ -30,7 +30,6 @@ class _Terms(NamedTuple):
     needs_secret: bool
     needs_password: bool
     needs_loopback: bool
-    excuses_members: bool
 
 
 def _terms_of(server: Server) -> _Terms:
@@ -49,7 +48,6 @@ def _terms_of(server: Server) -> _Terms:
         needs_secret=needs_secret,
         needs_password=config.cluster_secret_required and (needs_login or bool(config.masterauth)),
         needs_loopback=config.protected_mode and not needs_login,
-        excuses_members=not needs_secret or (needs_login and default.accepts(secrets[0])),
     )
 
 
@@ -105,4 +103,4 @@ class BusGuard:
         if node is None or node is self._machine.state.myself or node.is_handshaking() or node.has_proven:
             return False
         # Another machine cannot be a member that runs on this one.
-        return self._terms.excuses_members and not is_local_only(node.host)
+        return not self._terms.needs_secret and not is_local_only(node.host)

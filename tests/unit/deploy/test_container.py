@@ -188,7 +188,7 @@ def test_only_the_first_start_makes_a_replica(tmp_path):
 
 
 @pytest.mark.parametrize("file", ["{templates}/node.conf", "{directory}/node.conf"])
-def test_a_node_requires_its_secret_unless_a_variable_says_otherwise(tmp_path, file):
+def test_a_password_is_the_secret_only_for_a_node_that_has_always_had_one(tmp_path, file):
     def start(name, **variables):
         volume = Volume(tmp_path / name)
         volume.directory.mkdir(exist_ok=True)
@@ -198,9 +198,12 @@ def test_a_node_requires_its_secret_unless_a_variable_says_otherwise(tmp_path, f
         return config.cluster_secret, config.cluster_secret_required, config.cluster_secret_previous
 
     assert start("a")[0] == ""
-    assert start("a", TRIVET_PASSWORD="p") == ("p", True, "")
+    assert start("a", TRIVET_PASSWORD="p") == ("", True, "")
+    assert start("a", TRIVET_PASSWORD="p", TRIVET_CLUSTER_SECRET="s") == ("s", True, "")
+    assert start("a", TRIVET_PASSWORD="p", TRIVET_CLUSTER_SECRET_PREVIOUS="o") == ("p", True, "o")
+    assert start("a", TRIVET_PASSWORD="p", TRIVET_CLUSTER_SECRET_REQUIRED="yes") == ("p", True, "")
     assert start("a", TRIVET_PASSWORD="p", TRIVET_CLUSTER_SECRET_REQUIRED="no") == ("p", False, "")
-    assert start("b", TRIVET_PASSWORD="p") == ("p", True, "")
+    assert start("b", TRIVET_PASSWORD="p") == start("b", TRIVET_PASSWORD="p") == ("p", True, "")
     secrets = {"TRIVET_CLUSTER_SECRET": "s", "TRIVET_CLUSTER_SECRET_PREVIOUS": "p"}
     assert start("b", TRIVET_PASSWORD="p", **secrets) == ("s", True, "p")
     assert start("b", TRIVET_PASSWORD="p", TRIVET_SETTINGS="--cluster-secret own")[0] == "own"
@@ -276,7 +279,7 @@ def test_redis_server_demands_its_password_on_the_bus(tmp_path):
     with Volume(tmp_path).mounted(TRIVET_PASSWORD="word"):
         _, *arguments = entry_point.official_arguments("redis-server", ["--cluster-enabled", "yes"])
     config = load_config(arguments, read_config_files)
-    assert (config.cluster_secret, config.cluster_secret_required) == ("word", True)
+    assert (config.requirepass, config.cluster_secret_required) == ("word", True)
 
 
 def test_a_configuration_in_a_pipe_is_left_for_the_server(tmp_path):

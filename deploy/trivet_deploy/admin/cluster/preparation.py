@@ -168,7 +168,9 @@ def _check_bus_secret(member: _Node, new: _Node) -> None:
     ours, theirs = ({node.get(name) for name in _BUS_SECRETS} - {b""} for node in (member, new))
     if ours and theirs and ours.isdisjoint(theirs):
         raise ClusterProblem(f"{new.address} has another cluster-secret than {member.address}. Give both the same")
-    if theirs and not ours and new.get("cluster-secret-required") == b"yes":
+    # A node without a secret proves its password.
+    is_unproven = not ours and member.get("masterauth") not in theirs
+    if theirs and is_unproven and new.get("cluster-secret-required") == b"yes":
         advice = "Start it with `cluster-secret-required no`"
         raise ClusterProblem(f"{new.address} requires a cluster-secret, but {member.address} has none. {advice}")
     if ours and member.get("cluster-secret-required") == b"yes" and "cluster-secret" not in new.settings:

@@ -50,6 +50,16 @@ def test_nodes_that_do_not_fit_stay_outside(member, tmp_path):
     assert b"cluster_known_nodes:1" in member.call("CLUSTER", "INFO")
 
 
+def test_a_node_whose_secret_is_the_password_joins_nodes_without_a_secret(tmp_path):
+    login = ("--cluster-node-timeout", "15000", "--requirepass", "sesame", "--masterauth", "sesame")
+    with start_node(tmp_path) as member, start_node(tmp_path, "--cluster-secret", "sesame") as new:
+        form_cluster([member])
+        assert "requires a cluster-secret" in trivet("add-node", new, member, "--replica-of", member, status=1)
+        for node in (member, new):
+            node.call("CONFIG", "SET", *(word.removeprefix("--") for word in login))
+        trivet("add-node", new, member, "--replica-of", member, "--password", "sesame")
+
+
 def test_a_node_keeps_what_it_got_and_an_interrupted_replacement_continues(member, tmp_path):
     member.call("ACL", "SETUSER", "shop", "on", ">pw", "+get")
     with running(server_of(CHECKOUT, "node", tmp_path, "cluster-enabled yes", "appendfsync always")) as (new,):
