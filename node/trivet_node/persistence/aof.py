@@ -122,6 +122,8 @@ class AofMachine:
         # Whether entries get times, and the last time in the file.
         self.is_timed: bool = False
         self.stamped_ms: i64 = 0
+        # See append_note().
+        self._notes: list[bytes] = []
         self._is_rewrite_requested: bool = False
         self._file: _OpenFile = _OpenFile()
         self._config: Config = config
@@ -211,7 +213,20 @@ class AofMachine:
 
     def append(self, entry: bytes) -> None:
         if self.is_recording():
+            if self._notes:
+                self.release_notes()
             self.buffer.append(entry)
+
+    def append_note(self, annotation: bytes) -> None:
+        """Add an annotation for which no reply waits. It enters the buffer before the next entry."""
+        self._notes.append(annotation)
+
+    def release_notes(self) -> bool:
+        """Move the notes into the buffer. Return whether there were any."""
+        notes, self._notes = self._notes, []
+        for note in notes:
+            self.buffer.append(note)
+        return len(notes) != 0
 
     def annotate(self, now_ms: int) -> None:
         """Add the time, for `redis-check-aof --truncate-to-timestamp`, once a second."""
@@ -449,6 +464,7 @@ class AofMachine:
 
     def _close_file(self) -> list[AofEffect]:
         self.buffer.clear()
+        self._notes = []
         self._set_errors("", "")
         self._file = _OpenFile()
         self.end_times()

@@ -375,3 +375,22 @@ def test_a_flush_names_its_client(world, requests, command, deleted, via):
     assert {each for each in node.log() if " deletes " in each} <= {line}
     flush = Flush(command, 2, deleted, client.id, client.address, "job", "app", via)
     assert [mark for _, mark in entries(node, Flush)] == [flush]
+
+
+def test_a_delete_that_finds_nothing_waits_for_no_disk(world):
+    node = world.start(**HOUR)
+    node.storage.write_error = errno.ENOSPC
+    assert node.call("DEL", "k" * 200) == 0
+    world.run(1000)
+    assert node.run("GET other") is None
+
+
+def test_a_delete_that_finds_nothing_keeps_its_place_in_the_history(world):
+    node = world.start(**HOUR)
+    for line in ("DEL a", "SET a 1", "UNLINK b", "BGREWRITEAOF", "DEL c"):
+        node.run(line)
+    world.run(1000)
+    files = files_of(node)
+    texts = [files[file.name] for manifest in manifests(node) for file in manifest.increments]
+    found = [re.findall(rb"#begin|#absent:\d+,0,(\w+)|(SET)", text) for text in texts]
+    assert [[b"".join(each) for each in marks] for marks in found] == [[b"", b"61", b"SET", b"62"], [b"", b"63"]]

@@ -70,7 +70,7 @@ def report_delete(server: Server, client: Client, arguments: list[bytes], has_de
     head = ABSENT_MARK + b"%d,%d," % (int(sender.id), int(client.database.index))
     for index in range(1, len(arguments)):
         if len(arguments[index]) <= ABSENT_KEY_MAX_BYTES:
-            server.aof.append(head + arguments[index].hex().encode() + b"\r\n")
+            server.aof.append_note(head + arguments[index].hex().encode() + b"\r\n")
         PROGRESS.step()
 
 

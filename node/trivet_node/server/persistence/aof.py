@@ -162,6 +162,8 @@ def _tend_history(server: Server) -> None:
     if history.generations and now_ms >= history.next_limit_ms:
         history.next_limit_ms = now_ms + MS_PER_S
         server.drivers.aof.limit_generations()
+    if aof.release_notes():
+        flush(server)
     if aof.is_timed and now_ms >= history.next_alive_ms:
         aof_history.record_state(server)
         record_alive(server)
@@ -186,6 +188,7 @@ def must_postpone_rewrite(server: Server) -> bool:
 
 def start_rewrite(server: Server) -> bool:
     """Start a child that writes a new base file. Return whether it started."""
+    server.aof.release_notes()
     flush_and_sync(server)
     _carry_out(server, server.aof.start_rewrite(server.monotonic_ms))
     if server.aof.is_rewriting:
