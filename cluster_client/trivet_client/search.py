@@ -41,7 +41,7 @@ _WORD: Final = re.compile(r"[0-9A-Za-z_\x80-\U0010ffff]+")
 # In a document, a backslash protects the next character, and control characters other than a tab separate nothing.
 _INDEXED_WORD: Final = re.compile(r"(?:[^\t -/:-@\[-^`{-~]|\\.?)+", re.DOTALL)
 _ESCAPE: Final = re.compile(r"\\(.?)", re.DOTALL)
-_LINE_BREAK: Final = re.compile(r"[\n-\r\x85\u2028\u2029]")
+_LINE_BREAK: Final = re.compile(r"[\x00\n-\r\x85\u2028\u2029]")
 _INVISIBLE: Final = re.compile(r"[\x00-\x1f\x7f]")
 # The syntax has no empty query. A text contains this word only if it has the backslash, too.
 _NO_WORD: Final = r"\?"
@@ -217,7 +217,7 @@ def escape_words(text: str, match: Literal["all", "any", "phrase"] = "all") -> s
     have spaces in these places. A text without words finds nothing, and an index ignores its stop words.
     """
     form, separator = {"all": ("({})", " "), "any": ("({})", "|"), "phrase": ('"{}"', " ")}[match]
-    lines = _LINE_BREAK.split(text.partition("\0")[0])
+    lines = _LINE_BREAK.split(text)
     on_redis, on_trivet = _indexed_words(text), [word for line in lines for word in _indexed_words(line)]
     readings = list(dict.fromkeys(map(tuple, (on_redis, on_trivet, _WORD.findall(text)))))
     if match == "any":

@@ -254,7 +254,7 @@ def _words(text: str) -> list[str]:
     words = [""]
     is_escaped = False
     for letter in _lower(text):
-        if letter in "\n\v\f\r\x85\u2028\u2029" or (letter in _SEPARATORS and not is_escaped):
+        if letter in "\0\n\v\f\r\x85\u2028\u2029" or (letter in _SEPARATORS and not is_escaped):
             words.append("")
         elif letter >= " " and letter != "\x7f" and (letter != "\\" or is_escaped):
             words[-1] += letter
@@ -274,7 +274,9 @@ def _converted(each: FieldDefinition, values: list[Any]) -> list[Any]:
         return [_number(value) for value in values]
     if not all(isinstance(value, bytes | str) for value in values):
         raise ValueError(values)
-    texts = [(_letters(value) if isinstance(value, bytes) else value).split("\0")[0] for value in values]
+    texts = [_letters(value) if isinstance(value, bytes) else value for value in values]
+    if each.kind != b"TEXT":
+        texts = [text.split("\0")[0] for text in texts]
     if each.kind == b"TAG":
         return [tag for text in texts for tag in _tags(each, text)]
     return [_place(text) for text in texts] if each.kind == b"GEO" else texts

@@ -1,7 +1,7 @@
 """Splits text into words and tags, as RediSearch does, and finds the stem of a word.
 
 Spaces, tabs and ASCII punctuation other than `_` separate words, unless a backslash stands before them. Line breaks
-always do, unlike in RediSearch. Other control characters vanish, and a NUL ends the text. So no word has one.
+and NUL always do, unlike in RediSearch. Other control characters vanish, so no word has one. A NUL ends a text of tags.
 """
 
 import re
@@ -31,7 +31,7 @@ _STEMMERS: Final[dict[bytes, Any]] = {}
 
 def split_words(text: bytes) -> list[bytes]:
     """Return the words of a document in lower case, with any stop words."""
-    text = _before_nul(text)
+    text = text.replace(b"\0", b"\n")
     if not text.isascii():
         text = _UNICODE_LINE_BREAK.sub(b"\n", lower_case(text))
     if _BACKSLASH in text:
@@ -45,7 +45,7 @@ def split_phrase(text: bytes) -> list[bytes]:
 
 
 def split_tags(field: FieldDefinition, text: bytes) -> list[bytes]:
-    text = _before_nul(text)
+    text = text.partition(b"\0")[0]
     tags = [tag.strip() for tag in text.split(field.separator)] if field.separator else [text]
     return [tag if field.is_case_sensitive else lower_case(tag) for tag in tags if tag or field.indexes_empty]
 
@@ -69,10 +69,6 @@ def stem(language: bytes, word: bytes) -> bytes:
     except UnicodeDecodeError:
         return word
     return found
-
-
-def _before_nul(text: bytes) -> bytes:
-    return text[: text.index(0)] if 0 in text else text
 
 
 def _without_escapes(words: list[bytes]) -> list[bytes]:

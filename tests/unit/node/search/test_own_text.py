@@ -65,7 +65,7 @@ def test_a_line_break_in_a_question_also_stands_for_a_space(match):
 
 
 @pytest.mark.parametrize("before", ["", "C:\\\\dir ", "é "], ids=["plain", "escapes", "beyond ASCII"])
-@pytest.mark.parametrize("line_break", ["\n", "\r\n", "\r", "\v", "\f", "\\\n", "\x85", "\u2028", "\u2029"])
+@pytest.mark.parametrize("line_break", ["\n", "\r\n", "\r", "\v", "\f", "\\\n", "\x85", "\u2028", "\u2029", "\0"])
 def test_a_line_break_separates_words(before, line_break):
     node = indexed([f"{before}green{line_break}tea", f"{before}black tea{line_break}", f"{line_break}green coffee"])
     assert found(node, "tea") == {0, 1}

@@ -111,12 +111,12 @@ def test_stems_and_stop_words(shop: Store) -> None:
 @pytest.mark.parametrize("language", sorted(LANGUAGES))
 def test_every_language_has_a_stemmer_and_takes_any_bytes(language: bytes) -> None:
     index = Store(f"LANGUAGE {language.decode()} SCHEMA t TEXT").index
-    index.put(b"k", value_of(index.definition, {b"t": b"caf\xe9s \xff\xfeING line\nbreak\0unseen"}))
+    index.put(b"k", value_of(index.definition, {b"t": b"caf\xe9s \xff\xfeING line\nbreak\0behind"}))
     totals = [
         answer([index], View({}.get), [b"FT.SEARCH", b"index", word])[0]
-        for word in (b"caf\xe9s", b"\xff\xfeing", b"linebreak", b"line", b"unseen")
+        for word in (b"caf\xe9s", b"\xff\xfeing", b"linebreak", b"line", b"behind")
     ]
-    assert totals == [1, 1, 0, 1, 0]
+    assert totals == [1, 1, 0, 1, 1]
 
 
 @pytest.mark.parametrize(
