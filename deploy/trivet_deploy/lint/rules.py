@@ -230,7 +230,7 @@ def _nested_one_shard(request: Request) -> Iterator[Case]:
 
 
 def _publish_count(request: Request) -> Iterator[Case]:
-    remedy = "The message reaches all subscribers. If you do not use the count, accept this with --ignore."
+    remedy = "The message reaches all subscribers. If you do not use the count, add --ignore publish-count."
     for call in request.all_calls:
         if call.name == b"publish" and (channels := call.words[1:2]) and SENTINEL_CHANNEL not in channels:
             yield Case(call.title, channels, f"PUBLISH {shown(channels[0])} ?", remedy)
