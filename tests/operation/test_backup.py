@@ -241,11 +241,17 @@ def test_a_half_moved_slot_fails_the_backup(cluster: LocalCluster, tmp_path: Pat
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_backup_has_one_moment(cluster: LocalCluster, node: ServerProcess, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("unpauses", [0, 1], ids=["alone", "another backup ends the pause"])
+def test_a_backup_has_one_moment(
+    cluster: LocalCluster, node: ServerProcess, monkeypatch: pytest.MonkeyPatch, unpauses: int
+) -> None:
     run = Download.run
     delays_s = itertools.cycle([0, 0.1, 0.2])
+    to_unpause = ports(cluster) * unpauses
 
     async def run_late(*arguments: Any, **keywords: Any) -> None:
+        while to_unpause:
+            call(to_unpause.pop(), "CLIENT", "UNPAUSE")
         await trio.sleep(next(delays_s))
         await run(*arguments, **keywords)
 

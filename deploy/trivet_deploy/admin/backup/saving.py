@@ -26,9 +26,11 @@ from trivet_deploy.admin.backup.manifest import write_manifest
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError, errors_of
 from trivet_deploy.admin.backup.snapshots import Download
 from trivet_deploy.model.info import sync_problem
-from trivet_wire.connection import encode_request
+from trivet_wire.addresses import Address
+from trivet_wire.connection import Connection, encode_request
 from trivet_wire.failures import unwrap_group
 from trivet_wire.process.files import delete_if_possible
+from trivet_wire.reply_reader import ErrorReply, Reply
 from trivet_wire.units import MS_PER_S
 
 _PARTIAL_FILES: Final = "shard-*.partial"
@@ -36,6 +38,7 @@ _PARTIAL_FILES: Final = "shard-*.partial"
 _PAUSE_MAX_S: Final = 5
 _PAUSES_MAX: Final = 3
 _PROBE_S: Final = 0.5
+_LAST_PROBE_S: Final = 0.02
 _WITHOUT_PAUSE: Final = "--no-consistent needs no pause, but saves each shard at another moment."
 _DELAY: Final = b"repl-diskless-sync-delay"
 
@@ -122,20 +125,6 @@ class _Copier:
         [reply] = await self._servers.call_all(primary.address, [("CONFIG", "GET", _DELAY)])
         return bool(reply == [_DELAY, b"0"])
 
-    async def _is_paused(self, primary: Primary) -> bool:
-        """Return whether somebody else has paused the writes. INFO does not tell, but a script waits then."""
-        with errors_of(primary.address):
-            connection = await open_for_transfer(primary.address, self._servers.options)
-            try:
-                await connection.send(encode_request(["EVAL", "return", 0]))
-                # A server that is only slow answers both late.
-                await self._servers.call(primary.address, "PING")
-                with trio.move_on_after(_PROBE_S) as waiting:
-                    await connection.receive()
-            finally:
-                connection.close_now()
-        return waiting.cancelled_caught
-
     async def _pause(self, primary: Primary) -> None:
         try:
             await self._servers.call(primary.address, "CLIENT", "PAUSE", _PAUSE_MAX_S * MS_PER_S, "WRITE")
@@ -153,18 +142,61 @@ class _Copier:
         if self._pauses == _PAUSES_MAX:
             raise BackupError(f"gave up after {_PAUSES_MAX} pauses of writes; try later. {_WITHOUT_PAUSE}")
         self._pauses += 1
-        # CLIENT UNPAUSE would also end the pause of an operator, who may rely on it while the data move elsewhere.
-        running = [primary for primary in layout if not await self._is_paused(primary)]
-        deadline_s = trio.current_time() + _PAUSE_MAX_S
-        try:
-            with trio.move_on_at(deadline_s):
-                for primary in layout:
-                    await self._pause(primary)
-                yield await self._servers.confirm(layout)
-            if trio.current_time() >= deadline_s:
-                raise TemporaryError(f"the snapshots did not start within the pause of {_PAUSE_MAX_S} s")
-        finally:
-            with trio.CancelScope(deadline=deadline_s + 1, shield=True):
-                for primary in running:
-                    with contextlib.suppress(BackupError):
-                        await self._servers.call(primary.address, "CLIENT", "UNPAUSE")
+        with contextlib.closing(_Probes()) as probes:
+            for primary in layout:
+                await probes.begin(primary.address, self._servers)
+            # CLIENT UNPAUSE would also end the pause of an operator, who may rely on it while the data move elsewhere.
+            running = await probes.replies(_PROBE_S)
+            deadline_s = trio.current_time() + _PAUSE_MAX_S
+            try:
+                with trio.move_on_at(deadline_s):
+                    for primary in layout:
+                        await self._pause(primary)
+                    await probes.repeat([each for each, reply in running.items() if not isinstance(reply, ErrorReply)])
+                    yield await self._servers.confirm(layout)
+                    if await probes.replies(_LAST_PROBE_S):
+                        raise TemporaryError("another client, such as a second backup, has ended the pause of writes")
+                if trio.current_time() >= deadline_s:
+                    raise TemporaryError(f"the snapshots did not start within the pause of {_PAUSE_MAX_S} s")
+            finally:
+                with trio.CancelScope(deadline=deadline_s + 1, shield=True):
+                    for address in running:
+                        with contextlib.suppress(BackupError):
+                            await self._servers.call(address, "CLIENT", "UNPAUSE")
+
+
+class _Probes:
+    """An empty script on each primary. INFO does not tell whether writes are paused, but a script waits then."""
+
+    def __init__(self) -> None:
+        self._connections: dict[Address, Connection] = {}
+
+    async def begin(self, address: Address, servers: Servers) -> None:
+        with errors_of(address):
+            self._connections[address] = await open_for_transfer(address, servers.options)
+        await self.repeat([address])
+        # A server that is only slow answers both late.
+        await servers.call(address, "PING")
+
+    async def repeat(self, addresses: list[Address]) -> None:
+        for address in addresses:
+            with errors_of(address):
+                await self._connections[address].send(encode_request(["EVAL", "return", 0]))
+
+    async def replies(self, timeout_s: float) -> dict[Address, Reply]:
+        """Return the replies that have come, or that come within this time."""
+        replies: dict[Address, Reply] = {}
+
+        async def receive(address: Address) -> None:
+            with errors_of(address):
+                replies[address] = await self._connections[address].receive()
+
+        with unwrap_group(BackupError), trio.move_on_after(timeout_s):
+            async with trio.open_nursery() as nursery:
+                for address in self._connections:
+                    nursery.start_soon(receive, address)
+        return replies
+
+    def close(self) -> None:
+        for connection in self._connections.values():
+            connection.close_now()
