@@ -123,13 +123,14 @@ class AofFiles(AofControl):
     def _permitted_repair(self) -> Repair:
         """A node cuts off damage by itself only if another node can have the rest."""
         server, cluster = self._server, self._server.cluster
-        if not server.config.aof_load_truncated:
+        saved = state_file.peek(server)
+        # The only member can start as a replica, if `replicaof` is on its command line.
+        if not server.config.aof_load_truncated or saved.member_nodes() == [saved.node_id]:
             return Repair.NONE
-        members = state_file.saved_members(server)
-        if server.role.is_replica or members > 1:
+        if server.role.is_replica or saved.member_nodes():
             return Repair.ALL
         has_no_replica = cluster is not None and not cluster.state.replicas_of(cluster.state.myself)
-        return Repair.NONE if members or has_no_replica or not server.config.replica_recovery_wait else Repair.TO_POINT
+        return Repair.NONE if has_no_replica or not server.config.replica_recovery_wait else Repair.TO_POINT
 
     def finish_start(self) -> None:
         """Remove the manifest's comments, which have served their purpose, and resume the history. Raises OSError."""

@@ -14,7 +14,8 @@ stopped with a last snapshot. The first row that applies decides:
     no                                                                                   loads the snapshot
 
 Redis and earlier releases leave no note. Their snapshot counts as the node's own, unless the times of the files or
-backups.py show otherwise.
+backups.py show otherwise. The times do not count for a member of an in-sync set, which cannot have run without its
+append-only file, and would lose its membership with that file.
 """
 
 import contextlib
@@ -30,6 +31,7 @@ from trivet_node.persistence.rdb_format import OPCODE_AUX, RdbError
 from trivet_node.persistence.rdb_source import RdbSource
 from trivet_node.server.persistence.aof_loading import AofError
 from trivet_node.server.state import Server
+from trivet_node.server.synchronous import state_file
 from trivet_node.shell import backups
 from trivet_node.shell.replaced_data import ReplacedFiles
 from trivet_wire.host.host import Host
@@ -38,10 +40,10 @@ from trivet_wire.units import MS_PER_S
 
 @attrs.frozen
 class _Note:
-    dbfilename: str
-    # The fingerprint of the node's own snapshot; empty if there is none.
-    snapshot: str = ""
-    # When a snapshot began that may have replaced that one, in Unix seconds: a crash can come before the next note.
+    # The fingerprint of the node's own snapshot, empty if there is none, for each place that `dir` and `dbfilename`
+    # have named. An operator may change these only for one SAVE.
+    snapshots: dict[str, str] = attrs.field(converter=dict[str, str])
+    # When a snapshot began that may have replaced one of them, in Unix seconds: a crash can precede the next note.
     saving_s: int = -1
     # The names and sizes with which the files have ended, else empty.
     ended: str = ""
@@ -75,10 +77,12 @@ class NewerFile:
         if not self._files() or not self._disk.is_file(snapshot) or self._is_own():
             return False
         changed_s = self._changed_s([*self._files(), self._path("manifest")])
-        if self._has_ended() or changed_s < min(self._disk.modified_s(snapshot), self._began_s()):
-            return True
+        is_later = changed_s < min(self._disk.modified_s(snapshot), self._began_s())
         if note is None and not backups.is_replaced(self._disk, snapshot):
-            return False
+            saved = state_file.peek(self._server)
+            return is_later and saved.node_id not in saved.member_nodes()
+        if is_later or self._has_ended():
+            return True
         raise AofError(
             f"{snapshot} is not the snapshot that this node has saved, and the append-only file in {self._folder} "
             f"may have writes that it lacks. No file was changed. To load the snapshot, move {self._folder.name} away. "
@@ -94,7 +98,7 @@ class NewerFile:
             is_newer = not has_snapshot or self._changed_s(commands) > self._disk.modified_s(snapshot)
         else:
             # Nodes with different names for their files can share a directory.
-            is_newer = note.dbfilename == snapshot.name and (not has_snapshot or self._is_own())
+            is_newer = self._place() in note.snapshots and (not has_snapshot or self._is_own())
         if commands and is_newer and not self._has_ended():
             raise AofError(
                 f"The append-only file in {commands[0].parent} may have writes that {snapshot} lacks, but appendonly "
@@ -130,7 +134,7 @@ class NewerFile:
         if self._is_on and not was_on:
             self._folder = self._disk.absolute(self._config.appenddirname)
             saving_s = -1 if self._note is None else self._note.saving_s
-            self._write(_Note(self._config.dbfilename, self._fingerprint(), saving_s))
+            self._write(_Note({self._place(): self._fingerprint()}, saving_s))
         elif was_on and not self._is_on:
             self._end()
 
@@ -138,16 +142,18 @@ class NewerFile:
         self.follow_state()
         self._was_on = self._is_on
         if self._is_on and (note := self._note) is not None:
-            is_there = note.dbfilename == self._config.dbfilename and self._disk.is_file(self._snapshot())
-            if is_there and not self._is_own() and self._config.replica_replaced_files > 0:
+            is_there = self._place() in note.snapshots and self._disk.is_file(self._snapshot())
+            if self._is_own():
+                # Only `saving_s` may have said so, if the latest save has failed after its rename.
+                note = self._with_snapshot(note)
+            elif is_there and self._config.replica_replaced_files > 0:
                 # Someone has put a backup there while the node was running.
                 ReplacedFiles(self._host, self._server).keep_backup(self._snapshot())
             self._write(attrs.evolve(note, saving_s=int(self._server.keyspace.now_ms) // MS_PER_S))
 
     def saved(self) -> None:
         if self._was_on or self._is_on:
-            ended = "" if self._note is None else self._note.ended
-            self._write(_Note(self._config.dbfilename, self._fingerprint(), ended=ended))
+            self._write(attrs.evolve(self._with_snapshot(self._note or _Note({})), saving_s=-1))
 
     def stopped_with_snapshot(self) -> None:
         if self._is_on:
@@ -155,7 +161,7 @@ class NewerFile:
 
     def _end(self) -> None:
         note = self._note
-        if note is not None and note.dbfilename == self._config.dbfilename:
+        if note is not None and self._place() in note.snapshots:
             self._write(attrs.evolve(note, ended=self._sizes()))
 
     def _write(self, note: _Note) -> None:
@@ -167,7 +173,7 @@ class NewerFile:
             self._note = note
         except OSError:
             # An outdated note could let an old snapshot win. Without one, the times of the files decide.
-            if self._note is not None and (self._note.ended or self._note.snapshot != note.snapshot):
+            if self._note is not None and (self._note.ended or self._note.snapshots != note.snapshots):
                 self._disk.delete_if_possible(path)
                 self._note = None
 
@@ -181,7 +187,16 @@ class NewerFile:
 
     def _is_own(self) -> bool:
         note = self._note
-        return note is not None and (note.snapshot == self._fingerprint() or note.saving_s == self._began_s())
+        return note is not None and (note == self._with_snapshot(note) or note.saving_s == self._began_s())
+
+    def _with_snapshot(self, note: _Note) -> _Note:
+        """Return a note that names the current snapshot as the node's own."""
+        return attrs.evolve(note, snapshots=note.snapshots | {self._place(): self._fingerprint()})
+
+    def _place(self) -> str:
+        """Return the name of the snapshot in the note. It stays the same if the whole directory moves."""
+        snapshot = self._snapshot()
+        return snapshot.name if snapshot.parent == self._folder.parent else str(snapshot)
 
     def _has_ended(self) -> bool:
         return self._note is not None and self._note.ended != ""

@@ -18,6 +18,7 @@ from tests.simulation.persistence.stored_files import (
     write,
 )
 from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.servers import NODE_FILE
 from trivet_wire.connection import encode_request
 
 pytestmark = pytest.mark.long
@@ -268,6 +269,21 @@ def test_the_only_member_does_not_repair_its_files(simulate):
     system = simulate(Deployment(replicas=0))
     damage_primary(system, "a bit of a value", "kill")
     assert "has a wrong checksum" in refusal(system.nodes[0])
+
+
+def test_the_only_member_does_not_repair_its_files_if_it_starts_as_a_replica(simulate):
+    """A node that was promoted keeps `--replicaof` on its command line."""
+    system = simulate(Deployment(appendfsync="always"))
+    former, successor = system.nodes
+    configuration = successor.storage.files()[NODE_FILE]
+    assert b"replicaof" in configuration
+    former.kill()
+    system.wait_until_whole(without=frozenset([former]))
+    assert system.call(successor, "SET", "{b}old", 1000) == b"OK"
+    successor.kill()
+    successor.storage.put(NODE_FILE, configuration)
+    change(successor, SILENT_DAMAGE["a bit of a value"])
+    assert "has a wrong checksum" in refusal(successor)
 
 
 def test_a_checksum_is_found_across_the_pieces_of_a_large_file(simulate, monkeypatch):

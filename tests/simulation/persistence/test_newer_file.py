@@ -4,7 +4,10 @@ import errno
 
 import pytest
 
+from tests.simulation.persistence import stored_files
 from tests.support.scripted_node import ScriptedWorld, StartFailed
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.disk import HOME, SimulatedDisk
 
 SAVING = {"save": "3600 1"}
 BOTH_NAMES = r"(?s)(?=.*dump\.rdb)(?=.*appendonlydir).*No file was changed"
@@ -122,6 +125,45 @@ def test_a_damaged_backup_leaves_the_append_only_file_in_its_place(node):
         node.restart(**SAVING)
     node.storage.remove("dump.rdb")
     assert node.restart(**SAVING).run("GET k") == b"latest"
+
+
+def test_a_snapshot_of_which_the_node_has_not_learned_stays_its_own_during_the_next_one(node):
+    """A job that is stopped after its rename counts as failed."""
+    node.server.drivers.snapshots.newer_file.saved = lambda: None
+    node.run("SAVE")
+    node.advance(5000)
+    node.run("SET k new")
+    node.run("CONFIG SET rdb-key-save-delay 1000000")
+    node.run("BGSAVE")
+    assert node.restart(**SAVING).run("GET k") == b"new"
+
+
+@pytest.mark.long
+def test_a_member_without_a_note_keeps_its_file_beside_a_later_snapshot(simulate, monkeypatch):
+    """Release 0.10 leaves such a directory if an idle node has saved a snapshot, and is killed."""
+    system = simulate(Deployment(replicas=0, appendfsync="always"))
+    (member,) = system.nodes
+    stored_files.write(system, "SET {b}old 1", "SAVE")
+    stored_files.stop(system, "kill")
+    del member.storage.find(HOME / "appendonlydir").entries["appendonly.aof.snapshot"]
+    monkeypatch.setattr(SimulatedDisk, "modified_s", lambda _, path: float(path.name == "dump.rdb"))
+    stored_files.start(system)
+    stored_files.check_copies(system, b"1", None)
+
+
+@pytest.mark.parametrize(
+    ("setting", "path"), [("dir /data/other", "other/dump.rdb"), ("dbfilename other.rdb", "other.rdb")]
+)
+def test_a_snapshot_in_another_place_needs_a_decision_only_if_it_is_put_back(node, setting, path):
+    node.storage.put("other/empty", b"")
+    node.restart(enable_protected_configs="yes", **SAVING)
+    for line in ("SAVE", "SET k backup", f"CONFIG SET {setting}", "SAVE", "SET k new"):
+        assert node.run(line) == b"OK"
+    files = node.storage.files()
+    node.storage.put("dump.rdb", files[path])
+    refuse(node, **SAVING)
+    node.storage.put("dump.rdb", files["dump.rdb"])
+    assert node.restart(**SAVING).run("GET k") == b"new"
 
 
 def test_a_crash_before_the_node_learns_of_its_snapshot_needs_no_decision(node):

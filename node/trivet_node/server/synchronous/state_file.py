@@ -30,13 +30,12 @@ class LoadedFiles:
     was_torn: bool = False
 
 
-def saved_members(server: Server) -> int:
-    """Return the number of members in the state file, before the data are loaded. restore() reports its errors."""
+def peek(server: Server) -> SavedState:
+    """Return the state file before the data are loaded, or an empty state. restore() reports the errors."""
     try:
-        record = parse_state(server.drivers.in_sync.load()).record
+        return parse_state(server.drivers.in_sync.load())
     except (OSError, ValueError):
-        return 0
-    return 0 if record is None else len(record.members)
+        return SavedState("", "")
 
 
 def restore(server: Server, files: LoadedFiles) -> None:
@@ -46,9 +45,8 @@ def restore(server: Server, files: LoadedFiles) -> None:
     if not text:
         return
     saved = parse_state(text)
-    is_active = saved.record is not None and bool(saved.record.members)
     conflict = sync_conflict(server.config)
-    if conflict and saved.record is not None and any(one.node == saved.node_id for one in saved.record.members):
+    if conflict and saved.node_id in saved.member_nodes():
         raise ValueError(f"this node is in the in-sync set, and {conflict}")
     history = server.replication.history
     history_id = "" if server.replication.backlog is None else history.resume_id().decode()
@@ -66,7 +64,7 @@ def restore(server: Server, files: LoadedFiles) -> None:
     elif saved.history_id and not reason:
         # The append-only file is about to get a new replication ID. After a crash, it would count as replaced.
         host.store(encode_state(attrs.evolve(saved, history_id="")))
-    if reason and is_active:
+    if reason and saved.member_nodes():
         server.log.warning(f"This node is no member of the in-sync set: {reason}")
     loaded_offset = history.offset if history_id or myself.node != saved.node_id else saved.offset
     if files.was_edited and not reason:

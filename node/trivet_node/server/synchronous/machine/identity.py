@@ -38,6 +38,9 @@ class SavedState:
     # See shell/in_sync.py. Empty if the files have none.
     stamp: str = ""
 
+    def member_nodes(self) -> list[str]:
+        return [] if self.record is None else [one.node for one in self.record.members]
+
 
 @attrs.frozen
 class LoadedData:
