@@ -9,6 +9,7 @@ from trivet_deploy.internal.selftest.system import Deployment
 pytestmark = pytest.mark.long
 
 SYNC = ["sync", "sync cluster"]
+INCREMENT = "appendonlydir/appendonly.aof.1.incr.aof"
 
 
 def put_back(node, copy, way):
@@ -106,6 +107,24 @@ def test_a_shard_serves_if_the_files_were_only_touched(simulate, replicas):
     stop(system, "kill")
     start(system)
     assert [node.server.synchronous.in_sync.myself for node in system.nodes] == members
+
+
+@pytest.mark.parametrize("replicas", [0, 1])
+def test_a_primary_with_touched_files_may_crash_before_it_saves_its_state(simulate, replicas):
+    """Its append-only file then has a new replication ID, which must not count as a replacement."""
+    system = simulate(Deployment(replicas=replicas, appendfsync="always"))
+    primary = system.nodes[0]
+    write(system, "SET {b}old 1")
+    stop(system)
+    for node in system.nodes:
+        put_back(node, node.storage.files(), "cp")
+    primary.storage.sync_ms = 10
+    size_bytes = len(primary.storage.files()[INCREMENT])
+    primary.start()
+    assert system.world.run_until(lambda: len(primary.storage.files()[INCREMENT]) > size_bytes, 1000, 1)
+    primary.kill()
+    start(system)
+    check_copies(system, b"1", None)
 
 
 @pytest.mark.release(but_every=3)

@@ -61,7 +61,7 @@ def restore(server: Server, files: LoadedFiles) -> None:
         host.store(
             encode_state(attrs.evolve(saved, node_id=myself.node, data_id=myself.data_id, offset=0, history_id=""))
         )
-    elif saved.history_id and not reason:
+    elif saved.history_id and myself.node == saved.node_id:
         # The append-only file is about to get a new replication ID. After a crash, it would count as replaced.
         host.store(encode_state(attrs.evolve(saved, history_id="")))
     if reason and saved.member_nodes():
