@@ -26,7 +26,7 @@ from pathlib import Path
 import attrs
 
 from trivet_node.persistence.aof import ON
-from trivet_node.persistence.aof_manifest import ManifestError, decode_manifest
+from trivet_node.persistence.aof_manifest import EDITED, ManifestError, decode_manifest
 from trivet_node.persistence.rdb_format import OPCODE_AUX, RdbError
 from trivet_node.persistence.rdb_source import RdbSource
 from trivet_node.server.persistence.aof_loading import AofError
@@ -42,7 +42,7 @@ from trivet_wire.units import MS_PER_S
 class _Note:
     # The fingerprint of the node's own snapshot, empty if there is none, for each place that `dir` and `dbfilename`
     # have named. An operator may change these only for one SAVE.
-    snapshots: dict[str, str] = attrs.field(converter=dict[str, str])
+    snapshots: dict[str, str] = attrs.field(validator=attrs.validators.instance_of(dict))
     # When a snapshot began that may have replaced one of them, in Unix seconds: a crash can precede the next note.
     saving_s: int = -1
     # The names and sizes with which the files have ended, else empty.
@@ -180,10 +180,12 @@ class NewerFile:
     def _read_note(self) -> _Note | None:
         try:
             note = _Note(**json.loads(self._disk.read(self._path("snapshot"))))
+            # After a declared rollback, the note is an older copy too.
+            is_edited = EDITED in self._disk.read(self._path("manifest"))
         except (OSError, ValueError, TypeError):
             return None
-        # Otherwise a program that keeps no note has used the directory since, such as Redis.
-        return note if note.ended in ("", self._sizes()) else None
+        # With other sizes, a program that keeps no note has used the directory since, such as Redis.
+        return note if note.ended in ("", self._sizes()) and not is_edited else None
 
     def _is_own(self) -> bool:
         note = self._note

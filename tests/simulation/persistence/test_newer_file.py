@@ -166,6 +166,18 @@ def test_a_snapshot_in_another_place_needs_a_decision_only_if_it_is_put_back(nod
     assert node.restart(**SAVING).run("GET k") == b"new"
 
 
+def test_a_declared_rollback_to_a_copy_of_a_running_node_wins_against_its_later_snapshot(node):
+    node.run("SET k old")
+    copy = {path: data for path, data in node.storage.files().items() if path.startswith("appendonlydir/")}
+    node.run("SET k new")
+    stop(node)
+    for path, data in copy.items():
+        node.storage.put(path, data)
+    refuse(node, **SAVING)
+    stored_files.run_tool(node, "--accept-edit")
+    assert node.restart(**SAVING).run("GET k") == b"old"
+
+
 def test_a_crash_before_the_node_learns_of_its_snapshot_needs_no_decision(node):
     node.run("BGSAVE")
     note = "appendonlydir/appendonly.aof.snapshot"
