@@ -89,7 +89,7 @@ def owner_problem(known: Sequence[NodeView]) -> str:
     if failed := [node for node in known if node.slots and not node.is_usable]:
         return (
             f"{failed[0].name} has failed, and owns slots. Start it again. If it is lost for good, start all its "
-            "replicas, and send CLUSTER FAILOVER TAKEOVER to the one with the highest replication offset. "
+            "replicas, and follow the advice of `trivet cluster check`. "
             "If all its copies are lost: `trivet cluster give-up-shard`"
         )
     return ""

@@ -66,6 +66,13 @@ def test_each_slot_needs_one_working_owner():
     assert ":2 has failed" in readiness.owner_problem(seeing(" master", " master,fail").known)
 
 
+def test_the_advice_for_a_failed_owner_holds_in_both_modes_of_replication():
+    # A synchronous replica that is no member refuses a takeover, and CLUSTER NODES does not show the mode.
+    advice = readiness.owner_problem(seeing(" master", " master,fail").known)
+    assert "trivet cluster check" in advice
+    assert "TAKEOVER" not in advice
+
+
 def test_all_nodes_must_see_the_same_roles():
     moved, with_leftover = seeing("slave a", "slave b"), seeing("d :4", "e :0@0 master,fail,noaddr - 0 0 0 x\nd :4")
     assert readiness.views_problem([seeing(), with_leftover], needs_replicas=True) == ""
