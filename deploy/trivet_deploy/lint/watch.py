@@ -126,6 +126,9 @@ class Watch:
                 if self._guard.danger:
                     raise ErrorReply(self._guard.danger)
                 stack.enter_context(self._guard.running())
+            else:
+                # Lint's own server shall keep all lines, however far lint lags behind.
+                self._link.call("CLIENT", "NO-EVICT", "ON")
             self._hidden_calls = _hidden_calls(self._link.call("INFO", "commandstats"))
             checked(self._link.call("MONITOR"))
             self._stack = stack.pop_all()

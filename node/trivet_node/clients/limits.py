@@ -6,7 +6,7 @@ redis.conf: client-output-buffer-limit, client-query-buffer-limit, protected-mod
 
 from typing import Final
 
-from trivet_node.clients.client import PRIMARY, REPLICA, SUBSCRIBED, UNAUTHENTICATED, Client
+from trivet_node.clients.client import MONITOR, NO_EVICT, PRIMARY, REPLICA, SUBSCRIBED, UNAUTHENTICATED, Client
 from trivet_node.config.composite_kinds import OutputLimit
 from trivet_node.config.settings import Config
 from trivet_wire import errors
@@ -64,6 +64,9 @@ def exceeds_output_limit(config: Config, client: Client, waiting_bytes: int, now
     if kind == REPLICA_CLASS:
         limit = replica_limit(limits.replica, config.repl_backlog_size)
     elif kind == PUBSUB_CLASS:
+        limit = limits.pubsub
+    elif client.flags & (MONITOR | NO_EVICT) == MONITOR and not limit.hard_bytes and not limit.soft_bytes:
+        # Like a subscriber, a monitor gets output without asking for it, so it needs some limit.
         limit = limits.pubsub
     if limit.hard_bytes and waiting_bytes >= limit.hard_bytes:
         return True

@@ -142,7 +142,7 @@ def _may_evict(server: Server) -> bool:
 
 
 def _release_other_memory(server: Server) -> None:
-    """Stop counting what clients and scripts have released, and close the clients that exceed their own limit."""
+    """Stop counting what clients and scripts have released, and close the clients that hold too much."""
     clients = server.memory.clients
     clients.measure_holders(server.monotonic_ms)
     if clients.held_bytes != 0 and 0 < client_eviction.limit_bytes(server) < int(clients.held_bytes):
@@ -150,6 +150,8 @@ def _release_other_memory(server: Server) -> None:
         clients.measure_active()
     if server.memory.script_count != 0 and _script_count(server) < server.memory.script_count:
         _measure_scripts(server)
+    if server.monitoring.monitors and free_bytes(server) < 0:
+        client_eviction.evict_lagging_monitors(server)
 
 
 def _update_indexes(server: Server) -> None:

@@ -5,6 +5,7 @@ import pytest
 from tests.support.node import TestNode
 from trivet_node.clients.client import CLOSE_NOW
 from trivet_node.config.settings import Config
+from trivet_node.server.connections.limits import exceeds_output_limit
 from trivet_node.server.memory.eviction import limited_bytes
 
 pytestmark = pytest.mark.long
@@ -153,3 +154,52 @@ def test_a_transaction_above_the_limit_counts_the_memory_of_short_commands():
     node.run("MULTI")
     replies = [node.call("GET", "k") for _ in range(10_000)]
     assert (replies[1000], replies[-1]) == (b"QUEUED", _OUT_OF_MEMORY)
+
+
+def lagging_monitor(node, unsent_bytes):
+    monitor = node.connect()
+    monitor.run("MONITOR")
+    monitor.client.unsent_bytes = unsent_bytes
+    node.server.memory.clients.activate(monitor.client)
+    return monitor.client
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
+def test_a_monitor_that_does_not_read_costs_no_keys_and_no_writes(policy):
+    node = TestNode(Config(maxmemory=10 * _MB, maxmemory_policy=policy))
+    add(node, "SET {}", range(50), 100_000)
+    monitor = lagging_monitor(node, 4 * _MB)
+    node.tick(100)
+    assert not monitor.flags & CLOSE_NOW
+    monitor.unsent_bytes += 4 * _MB
+    node.tick(100)
+    assert (node.run("SET k v"), node.run("DBSIZE")) == (b"OK", 51)
+    assert monitor.flags & CLOSE_NOW
+
+
+def test_a_monitor_that_keeps_up_can_watch_a_full_cache():
+    node = TestNode(Config(maxmemory=_MB, maxmemory_policy="allkeys-lru"))
+    monitor = lagging_monitor(node, 10_000)
+    node.tick(100)
+    for number in range(20):
+        assert node.call("SETRANGE", number, 100_000, "x") == 100_001
+    assert node.server.stats.keys_evicted != 0
+    assert not monitor.flags & CLOSE_NOW
+
+
+@pytest.mark.parametrize(("unsent_bytes", "is_closed"), [(31 * _MB, False), (32 * _MB, True)])
+def test_a_monitor_has_the_output_limit_of_a_subscriber(unsent_bytes, is_closed):
+    node = TestNode()
+    monitor = lagging_monitor(node, unsent_bytes)
+    assert exceeds_output_limit(node.server, monitor) == is_closed
+
+
+def test_a_monitor_can_ask_to_keep_all_lines():
+    node = TestNode(Config(maxmemory=_MB))
+    monitor = node.connect()
+    monitor.run_all("CLIENT NO-EVICT ON\nMONITOR")
+    monitor.client.unsent_bytes = 40 * _MB
+    node.tick(100)
+    assert node.run("SET k v") == _OUT_OF_MEMORY
+    assert not exceeds_output_limit(node.server, monitor.client)
+    assert not monitor.client.flags & CLOSE_NOW
