@@ -20,6 +20,7 @@ The header and the records are words `name=value`, separated by spaces. A reader
 different versions understand each other. Names that start with `x-` are metadata that nodes publish about themselves.
 `kinds` lists the kinds that the sender understands beyond the basic ones (versions.py).
 `search` is a digest of the sender's index definitions, if it has any.
+`stream` is the replication ID of a primary that has paused writes for a manual failover. Release 0.10 omits it.
 `written` is the position of the last write of an idle primary: in its own header, and in reports of its failure.
 Release 0.7 calls it `idle`.
 (Redis Cluster has the same messages in binary form: "Heartbeat packet content".)
@@ -121,6 +122,7 @@ class NodeRecord:
         self.current_epoch: int = 0
         self.kinds: list[str] | None = None
         self.search_digest: str = ""
+        self.stream_id: bytes = b""
         self.metadata: dict[str, str] = {}
 
 
@@ -158,6 +160,7 @@ def encode_header(
     *,
     doubt: int = 0,
     search_digest: str = "",
+    stream_id: bytes = b"",
 ) -> bytes:
     """Return the complete header. A primary gives its `table` if slots are open. See also encode_short_header().
 
@@ -173,6 +176,8 @@ def encode_header(
         words.append(f"written={myself.idle_at}")
     if search_digest:
         words.append(f"search={search_digest}")
+    if stream_id:
+        words.append(f"stream={stream_id.decode()}")
     if table is not None:
         words.append(f"migrating={_format_moves(slots_by_node(table.migrating))}")
         words.append(f"importing={_format_moves(slots_by_node(table.importing))}")
@@ -304,6 +309,8 @@ def decode_record(data: bytes) -> NodeRecord:
             record.kinds = value.split(",")
         elif name == "search":
             record.search_digest = value
+        elif name == "stream":
+            record.stream_id = value.encode()
         elif name in ("written", "idle"):
             record.idle_at = format_lineage(parse_lineage(value))
         elif name not in ("host", "hostname") and not name.startswith(_METADATA):

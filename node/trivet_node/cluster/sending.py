@@ -131,4 +131,5 @@ def _header(state: ClusterState) -> bytes:
         table if has_open_slots else None,
         doubt=claim_doubt(state),
         search_digest=state.search.digest,
+        stream_id=state.stream_id if state.manual_failover.has_paused else b"",
     )

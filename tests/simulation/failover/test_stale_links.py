@@ -10,9 +10,6 @@ from trivet_deploy.servers.simulated_host.servers import NODE_PORT
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.xfail(
-    strict=True, raises=AssertionError, reason="the replica compares offsets, but not their replication IDs"
-)
 def test_a_handover_keeps_the_writes_of_a_primary_that_has_restarted_with_older_data(simulate):
     system = simulate(Deployment(shards=3, sentinels=0, mode="async", appendfsync=""))
     primary, replica = system.shards[0]
