@@ -275,7 +275,7 @@ def _converted(each: FieldDefinition, values: list[Any]) -> list[Any]:
     if not all(isinstance(value, bytes | str) for value in values):
         raise ValueError(values)
     texts = [_letters(value) if isinstance(value, bytes) else value for value in values]
-    if each.kind != b"TEXT":
+    if each.kind == b"GEO":
         texts = [text.split("\0")[0] for text in texts]
     if each.kind == b"TAG":
         return [tag for text in texts for tag in _tags(each, text)]

@@ -1,7 +1,7 @@
 """Splits text into words and tags, as RediSearch does, and finds the stem of a word.
 
 Spaces, tabs and ASCII punctuation other than `_` separate words, unless a backslash stands before them. Line breaks
-and NUL always do, unlike in RediSearch. Other control characters vanish, so no word has one. A NUL ends a text of tags.
+and NUL always do, unlike in RediSearch. Other control characters vanish, so no word has one. A tag keeps all its bytes.
 """
 
 import re
@@ -45,7 +45,6 @@ def split_phrase(text: bytes) -> list[bytes]:
 
 
 def split_tags(field: FieldDefinition, text: bytes) -> list[bytes]:
-    text = text.partition(b"\0")[0]
     tags = [tag.strip() for tag in text.split(field.separator)] if field.separator else [text]
     return [tag if field.is_case_sensitive else lower_case(tag) for tag in tags if tag or field.indexes_empty]
 

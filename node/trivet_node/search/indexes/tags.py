@@ -1,4 +1,8 @@
-"""The index of a TAG field. The record of a document is its tags with NULs between them, which no tag contains."""
+"""The index of a TAG field.
+
+The record of a document is one string, which takes less memory than a list: its tags, with two NULs between them.
+Inside a tag, each NUL is followed by an added byte 1, so that no tag contains the separator.
+"""
 
 from typing import cast, final
 
@@ -25,7 +29,7 @@ class TagIndex(FieldIndex):
             tags += split_tags(self.field, text)
         if not tags or not self.field.is_indexed:
             return None
-        return tags[0] if len(tags) == 1 else b"\0".join(set(tags))
+        return b"\0\0".join([tag.replace(b"\0", b"\0\1") for tag in set(tags)])
 
     def add_document(self) -> None:
         self._records.append(None)
@@ -37,24 +41,28 @@ class TagIndex(FieldIndex):
         self._records[document] = new
         if old is not None:
             self._record_bytes -= int(bytes_object_size(old))
-            for tag in old.split(b"\0"):
+            for tag in _tags_in(old):
                 PROGRESS.step()
                 self.terms.remove(tag, document)
         if new is not None:
             self._record_bytes += int(bytes_object_size(new))
-            for tag in new.split(b"\0"):
+            for tag in _tags_in(new):
                 PROGRESS.step()
                 self.terms.add(tag, document)
 
     def terms_of(self, document: int) -> list[bytes]:
         record = self._records[document]
-        return [] if record is None else record.split(b"\0")
+        return [] if record is None else _tags_in(record)
 
     def used_bytes(self) -> int:
         return self.terms.used_bytes + self._record_bytes
 
     def free_some(self, count: int) -> bool:
         return free_last(self._records, count) or self.terms.free_some(count)
+
+
+def _tags_in(record: bytes) -> list[bytes]:
+    return [tag.replace(b"\0\1", b"\0") for tag in record.split(b"\0\0")]
 
 
 def _without_booleans(value: object) -> object:

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from tests.support.node import TestNode
-from trivet_client.search import escape_words
+from trivet_client.search import escape_tag, escape_words
 from trivet_node.search.definitions import DEFAULT_STOP_WORDS
 from trivet_node.search.words import split_words
 
@@ -76,3 +76,17 @@ def test_a_line_break_separates_words(before, line_break):
 
 def test_a_query_also_has_the_words_that_redis_indexes():
     assert "greentea" in escape_words("green\ntea")
+
+
+@pytest.mark.parametrize("others", ["", ",\0\0,x"], ids=["one tag", "several tags"])
+def test_a_tag_with_a_nul_is_not_the_tag_before_it(others):
+    users = ["ada", "ada\0", "ada\0bo", "ada\0\1bo", "\0ada"]
+    node = TestNode()
+    node.run("FT.CREATE texts SCHEMA user TAG")
+    for key, user in enumerate(users):
+        node.call("HSET", key, "user", (user + others).encode())
+    for key, user in enumerate(users):
+        assert found(node, f"@user:{{{escape_tag(user)}}}") == {key}
+    assert set(node.run("FT.TAGVALS texts user")) == set((",".join(users) + others).encode().split(b","))
+    node.call("DEL", *range(len(users)))
+    assert node.run("FT.TAGVALS texts user") == []
