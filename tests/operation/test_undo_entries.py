@@ -79,9 +79,10 @@ def test_a_session_that_another_client_has_ended_stays_ended(node, script):
         for batch, logout in ((keys[:100], "session:ada"), (keys[100:150], "session:160"), (keys[150:], "none")):
             cleaner.eval(script, len(batch), *batch) if script else cleaner.delete(*batch)
             shop.delete(logout)
+        assert cleaner.delete("session:9") == 0
         entry = last_entry(node)
         shop.pipeline().set("session:7", 2).unlink("session:7").execute()
-        assert (shop.delete("session:8"), cleaner.delete("session:9")) == (0, 0)
+        assert shop.delete("session:8") == 0
         assert "4 keys do not come back" in undo(node, entry)
         assert (shop.dbsize(), shop.exists("session:ada", "session:160", "session:7", "session:8")) == (197, 0)
         assert "Restored 1 keys" in undo(node, entry, "--all-deletes", "--match", "session:ada")

@@ -17,6 +17,7 @@ from trivet_deploy.admin.files.entries import (
     changes_of_key,
     find_entry,
     flushes_and_bursts,
+    keys_ended_apart,
     senders_of_burst,
     time_in_name,
 )
@@ -117,14 +118,7 @@ class Until:
                 "Warning: the files name no client for deletes of this burst, as for evictions, or in the files of a "
                 "replica or an earlier release. All such deletes are undone."
             )
-        # The shards on which the entry has begun. In one millisecond, a delete can come before or after a flush.
-        begun: set[str] = set()
-        for change in history.changes(reporter, Wanted(absent_keys=True)):
-            if (first := entry.firsts.get(change.shard)) and change.position == first.position:
-                begun.add(change.shard)
-            is_own = (change.shard, change.sender) in senders and (change.is_in_vain or change.at_ms <= entry.last_ms)
-            if change.is_delete and (change.shard in begun or change.at_ms > entry.last_ms) and not is_own:
-                loss.ended.update((change.database, key) for key in change.deleted_keys())
+        loss.ended = keys_ended_apart(entry, senders, history.changes(reporter, Wanted(absent_keys=True)))
         return loss
 
     def _burst(self, entry: Entry, history: History, reporter: Reporter) -> Loss:

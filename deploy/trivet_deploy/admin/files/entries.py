@@ -192,6 +192,25 @@ def senders_of_burst(burst: Entry, changes: Iterable[Change]) -> set[Sender]:
     return senders if 2 * sum(during[each].total() for each in senders) >= burst.deleted else set()
 
 
+def keys_ended_apart(entry: Entry, senders: set[Sender], changes: Iterable[Change]) -> set[tuple[int, bytes]]:
+    """Return the keys, with their databases, that were deleted since the entry began, but not as a part of it.
+
+    `senders` are the connections of a burst. Their DEL that finds nothing belongs to the burst for some seconds more,
+    because SCAN can return a key twice. A later one can be a logout, because a pool reuses its connections.
+    """
+    ended: set[tuple[int, bytes]] = set()
+    # The shards on which the entry has begun. In one millisecond, a delete can come before or after a flush.
+    begun: set[str] = set()
+    for change in changes:
+        if (first := entry.firsts.get(change.shard)) and change.position == first.position:
+            begun.add(change.shard)
+        end_ms = entry.last_ms + (_WINDOW_S * MS_PER_S if change.found_nothing else 0)
+        is_own = (change.shard, change.sender) in senders and change.at_ms <= end_ms
+        if change.is_delete and (change.shard in begun or change.at_ms > entry.last_ms) and not is_own:
+            ended.update((change.database, key) for key in change.deleted_keys())
+    return ended
+
+
 class _Bursts:
     """Finds bursts of deletes, second by second.
 

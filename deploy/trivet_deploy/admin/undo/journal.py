@@ -72,7 +72,8 @@ class Change(NamedTuple):
     is_replacing: bool = False
     # The ID of the client that has sent a DEL or UNLINK. 0 for an expiry, an eviction, or files that do not tell.
     sender: int = 0
-    is_in_vain: bool = False
+    # Whether it is a DEL or UNLINK of a key that did not exist. See Wanted.absent_keys.
+    found_nothing: bool = False
 
     @property
     def shard(self) -> str:
@@ -104,7 +105,7 @@ class Wanted(NamedTuple):
 
     key: bytes | None = None
     at_ms: int = -1
-    # Whether to add a DEL for each key that a client has tried to delete in vain.
+    # Whether to add a DEL for each key that a client has tried to delete, but that did not exist.
     absent_keys: bool = False
 
 
@@ -226,7 +227,8 @@ class Span:
                 sender = parse_integer(name.removeprefix(aof_marks.DELETE_MARK)) or 0
             elif wanted and wanted.absent_keys and at_ms >= from_ms and (found := _ABSENT.fullmatch(name)):
                 delete, position = [b"DEL", bytes.fromhex(found[3].decode())], Position(self.file.path, begin)
-                yield Change(at_ms, int(found[2]), delete, position, None, self.state, False, int(found[1]), True)
+                client, index = int(found[1]), int(found[2])
+                yield Change(at_ms, index, delete, position, None, self.state, sender=client, found_nothing=True)
             elif name == b"select":
                 database = int(words[1])
             elif name in (b"multi", b"exec"):

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from trivet_deploy.admin.backup.layout import ALL_SLOTS
-from trivet_deploy.admin.files.entries import changes_of_key, find_entry, flushes_and_bursts
+from trivet_deploy.admin.files.entries import changes_of_key, find_entry, flushes_and_bursts, keys_ended_apart
 from trivet_deploy.admin.files.times import describe_time, parse_time
 from trivet_deploy.admin.undo.journal import Change
 
@@ -139,3 +139,15 @@ def test_a_burst_has_the_first_delete_of_each_shard():
 
 def test_keys_that_move_are_no_burst():
     assert starts(deletes([500], migrating=ALL_SLOTS)) == []
+
+
+@pytest.mark.parametrize(
+    ("sender", "after_ms", "is_ended"),
+    [(1, 20, False), (1, 600_000, True), (2, 20, True)],
+    ids=["the burst repeats a key", "a logout reuses the burst's connection", "a logout on another connection"],
+)
+def test_a_delete_that_finds_nothing_ends_a_key_unless_it_belongs_to_the_burst(sender, after_ms, is_ended):
+    mistake = change(0, "DEL session" + " other" * 200)._replace(sender=1)
+    late = change(after_ms, "DEL session")._replace(sender=sender, found_nothing=True)
+    [burst] = flushes_and_bursts([mistake])
+    assert keys_ended_apart(burst, {("a", 1)}, [mistake, late]) == ({(0, b"session")} if is_ended else set())
