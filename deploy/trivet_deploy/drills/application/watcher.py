@@ -138,7 +138,7 @@ class Watcher:
         await self._ask(partial(self._links.keep_out, ports))
         await self._pass_time(hold_s)
         if busy and self._summary.kept_out == kept_out:
-            # The present job can take longer than all that the drill has seen.
+            # The current job can take longer than all that the drill has seen.
             limit_s = min(_LONG_JOB_FACTOR * hold_s, self._timeout_s)
             if await self._until(lambda now: now.kept_out > kept_out, limit_s):
                 await self._pass_time(_PATIENCE_S)
