@@ -75,7 +75,8 @@ def test_there_is_no_default_token():
 @pytest.mark.release
 def test_sentinels_behind_random_ports():
     with with_random_ports(5, "--env=TRIVET_PASSWORD=two 'words", IMAGE, "faults", "--sync") as (_, faults, ports):
-        sentinels = redis.Sentinel([(HOST, ports[port]) for port in (7002, 7003, 7004)], password="two 'words")
+        addresses, login = [(HOST, ports[port]) for port in (7002, 7003, 7004)], {"password": "two 'words"}
+        sentinels = redis.Sentinel(addresses, sentinel_kwargs=login, **login)
         assert sentinels.discover_master("mymaster") == (HOST, ports[7000])
         assert sentinels.master_for("mymaster").incr("a") == 1
         faults.begin("failover")

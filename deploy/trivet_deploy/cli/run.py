@@ -9,6 +9,7 @@ from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.cli.fault import FaultOptions, fault_options
 from trivet_deploy.cli.server_options import ServerChoice, program_option, server_options
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.testing.group import protect_sentinels
 from trivet_deploy.testing.group_spec import DOWN_AFTER_MS, GroupSpec
 from trivet_deploy.testing.lending import Lender, inherited_variables
 from trivet_wire.addresses import is_loopback
@@ -51,12 +52,14 @@ def run(context: click.Context, /, *, command: tuple[str, ...], faults: FaultOpt
         group = layout.group()
         if group.uses_tls and faults.address is not None and faults.address.host != LOOPBACK:
             raise click.UsageError("--tls cannot go with --faults-bind: its certificate is only for this machine")
-        is_allowed = layout.password or layout.settings.get("protected-mode") == "no"
-        if faults.address is not None and not (is_loopback(faults.address.host) or is_allowed):
-            raise click.UsageError(
-                "with --faults-bind, other machines can reach the servers, so they need --password. "
-                "To let everybody read and delete the data instead, add --set protected-mode=no"
-            )
+        if faults.address is not None and not is_loopback(faults.address.host):
+            if not layout.password and layout.settings.get("protected-mode") != "no":
+                raise click.UsageError(
+                    "with --faults-bind, other machines can reach the servers, so they need --password. "
+                    "To let everybody read and delete the data instead, add --set protected-mode=no"
+                )
+            # Behind the relay, each client looks local, so protected mode keeps nobody out.
+            protect_sentinels(group)
         faults.prepare(group)
         with group, Lender(group, "trivet run") as lender, faults.served(group) as variables:
             status = run_command(command, lender.variables() | variables)

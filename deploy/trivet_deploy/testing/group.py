@@ -577,6 +577,11 @@ def listen_on_bridge(group: ServerGroup, host: str) -> None:
     group._bridge = host
 
 
+def protect_sentinels(group: ServerGroup) -> None:
+    """Give the sentinels the password of the nodes. Call this before the group starts."""
+    group._sentinel_password = group._password
+
+
 def plan_of(group: ServerGroup) -> ClusterPlan:
     """Return the current servers of a group, in the form in which `trivet up` describes its own."""
     servers = processes_of(group)

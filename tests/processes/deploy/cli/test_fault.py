@@ -372,3 +372,15 @@ def test_the_requests_of_the_guide(tmp_path):
 def test_the_example_in_ruby():
     (command,) = examples("docs/testing.md", "sh", "Faults from any language")
     assert "3 runs, 4 assertions, 0 failures, 0 errors, 0 skips" in run_block(command, ROOT, SEED=1)
+
+
+@pytest.mark.parametrize("layout", ["--proxy", "--cluster --sentinels 3"])
+def test_sentinels_that_other_machines_can_reach_need_the_password(layout):
+    with served("--faults-bind", "0.0.0.0", "--password", "a secret", *layout.split(), *PATIENT) as faults:
+        servers = faults.ask("GET", "/topology")["servers"]
+        ports = [each["port"] for each in servers if each["role"] == "sentinel"]
+        assert [outcome(port, "SENTINEL", "MASTERS") for port in ports] == ["NOAUTH"] * 3
+        with redis.Redis(HOST, ports[0], password="a secret") as sentinel:
+            assert sentinel.sentinel_masters()
+        faults.begin("failover", key="k")
+        assert faults.ask("POST", "/reset")["url"]
