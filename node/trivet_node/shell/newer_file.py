@@ -47,6 +47,9 @@ class _Note:
     saving_s: int = -1
     # The names and sizes with which the files have ended, else empty.
     ended: str = ""
+    # For each place, when the base file and the snapshot were written. A backup of the latest snapshot has the same
+    # fingerprint, and shows only by its time. If the time of the base file differs too, the whole directory is a copy.
+    times_s: dict[str, list[float]] = attrs.field(factory=dict)
 
 
 class NewerFile:
@@ -129,14 +132,17 @@ class NewerFile:
         )
 
     def follow_state(self) -> None:
-        """Call this when the append-only file may have begun or ceased to get all writes."""
+        """Call this after a rewrite, and when the append-only file may have begun or ceased to get all writes."""
         was_on, self._is_on = self._is_on, self._server.aof.state == ON
         if self._is_on and not was_on:
             self._folder = self._disk.absolute(self._config.appenddirname)
             saving_s = -1 if self._note is None else self._note.saving_s
-            self._write(_Note({self._place(): self._fingerprint()}, saving_s))
+            self._write(self._with_snapshot(_Note({}, saving_s)))
         elif was_on and not self._is_on:
             self._end()
+        elif self._is_on and self._note is not None and self._is_own():
+            # A rewrite has replaced the base file.
+            self._write(self._with_snapshot(self._note))
 
     def save_begins(self) -> None:
         self.follow_state()
@@ -189,11 +195,22 @@ class NewerFile:
 
     def _is_own(self) -> bool:
         note = self._note
-        return note is not None and (note == self._with_snapshot(note) or note.saving_s == self._began_s())
+        if note is None:
+            return False
+        times_s = self._times_s()
+        noted_s = note.times_s.get(self._place(), times_s)
+        is_put_back = noted_s[0] == times_s[0] and noted_s != times_s
+        is_noted = note.snapshots.get(self._place()) == self._fingerprint() and not is_put_back
+        return is_noted or note.saving_s == self._began_s()
 
     def _with_snapshot(self, note: _Note) -> _Note:
         """Return a note that names the current snapshot as the node's own."""
-        return attrs.evolve(note, snapshots=note.snapshots | {self._place(): self._fingerprint()})
+        place = self._place()
+        snapshots, times_s = note.snapshots | {place: self._fingerprint()}, note.times_s | {place: self._times_s()}
+        return attrs.evolve(note, snapshots=snapshots, times_s=times_s)
+
+    def _times_s(self) -> list[float]:
+        return [self._changed_s(self._files()[:1]), self._changed_s([self._snapshot()])]
 
     def _place(self) -> str:
         """Return the name of the snapshot in the note. It stays the same if the whole directory moves."""

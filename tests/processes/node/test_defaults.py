@@ -1,6 +1,7 @@
 """What a node without any settings does with its directory."""
 
 import os
+import shutil
 import sys
 import time
 
@@ -37,6 +38,41 @@ def test_a_directory_with_only_a_snapshot_opens_whole(tmp_path):
         node.kill()
         node.start()
         assert node.call("MGET", "old", "new") == [b"1", b"2"]
+
+
+def crash_after_a_mistake(directory, is_rewritten=False):
+    with plain_node(directory) as node:
+        node.start()
+        assert [node.call("SET", "k", "saved"), node.call("SAVE")] == [b"OK", b"OK"]
+        if is_rewritten:
+            node.call("BGREWRITEAOF")
+            wait_until(lambda: b"aof_rewrite_in_progress:0" in node.call("INFO"), 30, "the rewrite has ended")
+        assert node.call("SET", "k", "mistake") == b"OK"
+        node.kill()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_rewritten", [False, True])
+def test_a_backup_of_the_latest_snapshot_is_not_ignored(tmp_path, is_rewritten):
+    crash_after_a_mistake(tmp_path, is_rewritten)
+    snapshot = tmp_path / "dump.rdb"
+    snapshot.write_bytes(snapshot.read_bytes())
+    with pytest.raises(RuntimeError, match="To load the snapshot, move appendonlydir away"):
+        plain_node(tmp_path).start()
+    shutil.rmtree(tmp_path / "appendonlydir")
+    with plain_node(tmp_path) as node:
+        node.start()
+        assert node.call("GET", "k") == b"saved"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("copy", [shutil.copy, shutil.copy2])
+def test_the_snapshot_in_a_copy_of_the_whole_directory_is_no_backup(tmp_path, copy):
+    (tmp_path / "original").mkdir()
+    crash_after_a_mistake(tmp_path / "original")
+    with plain_node(shutil.copytree(tmp_path / "original", tmp_path / "copy", copy_function=copy)) as node:
+        node.start()
+        assert node.call("GET", "k") == b"mistake"
 
 
 def age_as_of_redis(directory):
