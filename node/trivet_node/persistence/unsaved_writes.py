@@ -2,7 +2,7 @@
 
 With `appendfsync always` or synchronous replication, no client may see a write that a crash could take back. The node
 cannot undo such writes. So it closes the clients that have seen them, refuses further writes, and refuses reads of
-their keys. It serves all other reads: their answers are the same with and without these writes.
+their keys. It serves all other reads, also those that name no key and so can show these writes, such as SCAN.
 """
 
 from typing import Final, final

@@ -34,6 +34,12 @@ def test_a_node_serves_the_keys_that_its_file_has(node):
     assert node.restart().run("MGET kept changed") == [b"1", b"1"]
 
 
+def test_a_script_cannot_read_an_unsaved_key_that_it_has_not_declared(node):
+    node.connect().send_request("SET", "changed", VALUE)
+    script = "return redis.pcall('GET', ARGV[1])"
+    assert [node.call("EVAL", script, 0, key) for key in ("kept", "changed")] == [b"1", FULL]
+
+
 def test_writes_go_on_when_the_disk_has_room(node):
     node.connect().send_request("SET", "changed", VALUE)
     node.storage.write_error = 0

@@ -88,7 +88,7 @@ def refusal(server: Server, client: Client, command: Command, arguments: list[by
             else None
         )
         or _refused_as_write(server, checks, command, flags)
-        or (_refused_as_unsaved(server, client, command, arguments) if checks & CHECK_AOF != 0 else None)
+        or (refused_as_unsaved(server, client, command, arguments) if checks & CHECK_AOF != 0 else None)
         or _refused_while_subscribed(client, command)
         or _refused_without_data(checks, flags)
         or _refused_while_busy(server, flags)
@@ -214,7 +214,7 @@ def _disk_error(server: Server, checks: i64) -> bytes:
     return errors.aof_not_written(server.aof.refusal())
 
 
-def _refused_as_unsaved(server: Server, client: Client, command: Command, arguments: list[bytes]) -> bytes | None:
+def refused_as_unsaved(server: Server, client: Client, command: Command, arguments: list[bytes]) -> bytes | None:
     """Refuse what would show writes that no disk has: their keys, and their receipts."""
     unsaved = server.aof.unsaved
     if unsaved.reason and (

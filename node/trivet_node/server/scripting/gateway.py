@@ -27,12 +27,13 @@ from trivet_node.scripting.gateway import NO_LIMIT_BYTES, Gateway
 from trivet_node.scripting.shebang import ALLOW_CROSS_SLOT_KEYS, ALLOW_OOM, UNDECLARED
 from trivet_node.server.checks import set_check
 from trivet_node.server.connections import acl
-from trivet_node.server.connections.admission import refused_write
+from trivet_node.server.connections.admission import refused_as_unsaved, refused_write
 from trivet_node.server.execution import tracking
 from trivet_node.server.execution.execute import abandon_command, call
 from trivet_node.server.monitoring import monitor
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import (
+    CHECK_AOF,
     CHECK_BUSY,
     CHECK_CLUSTER,
     CHECK_MONITORED,
@@ -339,6 +340,8 @@ class ScriptGateway(Gateway):
         elif caller.flags & PRIMARY == 0:
             if flags & WRITE != 0 and not self.has_written:
                 refusal = refused_write(self._server, checks)
+            if refusal is None and checks & CHECK_AOF != 0 and not self.has_written:
+                refusal = refused_as_unsaved(self._server, self.client, command, arguments)
             if refusal is None and flags & DENYOOM != 0 and self._server.memory.is_exhausted and not self.has_written:
                 refusal = None if self._may_exceed_memory else errors.OUT_OF_MEMORY
             if refusal is None and checks & CHECK_CLUSTER != 0:
