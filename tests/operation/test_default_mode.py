@@ -51,6 +51,22 @@ def test_up_is_durable_unless_another_choice_is_stored(site):
     assert durability(site) == {("async", "always", None)}
 
 
+@LAYOUTS
+def test_a_backup_does_not_wait_for_a_shard_whose_only_member_is_down(site, tmp_path, layout):
+    site.create(layout)
+    first, second = site.plan.nodes
+    site.trivet("backup", first.address, tmp_path / "backup")
+    site.trivet("kill", second.name)
+    site.call(first.address, "SET", "key", "only here")
+    site.trivet("kill", first.name)
+    site.trivet("restart", second.name)
+    wait_until(lambda: b"sync_members:1" in site.call(second.address, "INFO"), TIMEOUT_S, "it learns of its removal")
+    outputs = [site.trivet("backup", second.address, tmp_path / "later", status=1)]
+    if site.plan.shape.is_cluster:
+        outputs.append(site.trivet("restore", tmp_path / "backup", second.address, "--flush", status=1))
+    assert all(f"waits for {first.address}" in each and "Retrying" not in each for each in outputs), outputs
+
+
 @pytest.mark.parametrize(
     ("option", "loss"),
     [

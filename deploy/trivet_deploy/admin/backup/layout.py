@@ -4,9 +4,10 @@ If two layouts are equal, no slot has changed its owner between them and no prim
 slot back has a new epoch, and a restarted one has a new run ID.
 """
 
+import contextlib
 import itertools
 import math
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Final, TypeVar
 
 import attrs
@@ -19,11 +20,11 @@ from trivet_deploy.admin.queries.connection import ConnectionPool, ServerConnect
 from trivet_deploy.admin.queries.sampling import ask_info, ask_node
 from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView
-from trivet_deploy.model.info import key_counts, unix_ms
+from trivet_deploy.model.info import key_counts, member_addresses, unix_ms
 from trivet_deploy.model.sample import NodeSample
 from trivet_node.cluster.slots import range_of_slots
 from trivet_node.persistence.rdb_reader import Record
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import Address, parse_address
 from trivet_wire.connection import Argument, Connection, ErrorReply, Reply, connect
 from trivet_wire.reply_reader import checked
 from trivet_wire.slots import SLOT_COUNT
@@ -141,7 +142,8 @@ class Servers:
         """Call `attempt` with the layout until it succeeds. None starts later than `timeout_s` after the first failure.
 
         A primary that loads its files gets any time, while it advances.
-        If the entry does not answer at first, its address is probably wrong. That fails without a retry.
+        If the entry does not answer at first, its address is probably wrong. That fails without a retry, and so does a
+        shard that no failover can bring back.
         """
         patient = attrs.evolve(self.options, connect_timeout_s=_FIRST_LOGIN_TIMEOUT_S)
         async with ConnectionPool(patient, _REPLY_TIMEOUT_S) as pool:
@@ -158,6 +160,8 @@ class Servers:
                     layout = await self.confirm(layout)
                 return await attempt(layout)
             except TemporaryError as error:
+                if not reason:
+                    await self._require_members()
                 if isinstance(error, _Loading):
                     error.transfer.show(reporter.meter, str(error.address))
                     if advances.note(str(error.address), error.transfer.done):
@@ -169,6 +173,24 @@ class Servers:
                     reason = str(error)
                     reporter.notify(f"Retrying: {reason}")
             await trio.sleep(_RETRY_DELAY_S)
+
+    async def _require_members(self) -> None:
+        """Raise BackupError if a node waits for the members of its synchronous shard, and none of them answers."""
+        for address in self._entries:
+            info = await self._replication_of(address)
+            if info.get("sync_state") == "waiting" and info["sync_is_member"] == "0":
+                members = [each for each in member_addresses(info) if each != str(address)]
+                if members and not any([await self._replication_of(parse_address(each)) for each in members]):
+                    raise BackupError(
+                        f"the shard of {address} waits for {' or '.join(members)}, because no running node is sure to "
+                        "have all its writes. Start that node, or follow the advice of `trivet cluster check`"
+                    )
+
+    async def _replication_of(self, address: Address) -> Mapping[str, str]:
+        """Return the node's INFO replication, or no fields if it does not answer."""
+        with contextlib.suppress(TemporaryError), errors_of(address):
+            return (await ask_info(self._connections.get(address), "replication")).info
+        return {}
 
     async def _sample(
         self, server: ServerConnection, ask: Callable[[ServerConnection], Awaitable[NodeSample]] = ask_node
