@@ -11,6 +11,8 @@ from tests.releases.servers import running, server_of
 from tests.releases.versions import CHECKOUT
 from tests.support.processes import HOST, wait_until
 from trivet_deploy.servers.launcher import state as state_file
+from trivet_deploy.servers.launcher.folders import config_path
+from trivet_deploy.servers.launcher.sync_files import state_paths
 from trivet_deploy.servers.supervisor.processes import kill_all
 from trivet_wire.addresses import Address
 
@@ -49,6 +51,23 @@ def test_up_is_durable_unless_another_choice_is_stored(site):
     site.trivet("down")
     site.up()
     assert durability(site) == {("async", "always", None)}
+
+
+def test_a_replica_that_is_meant_to_be_no_member_keeps_no_command_from_ending(site):
+    site.create("--primaries=1", "--replicas=2")
+    replica = site.plan.nodes[2]
+    site.trivet("kill", replica.name)
+    site.call(primary(site), "SET", "key", "written without the replica")
+    shutil.rmtree(site.folder / replica.name / "appendonlydir")
+    (state,) = state_paths(site.folder, replica)
+    state.unlink()
+    with config_path(site.folder, replica).open("a") as file:
+        file.write("replication-mode async\nappendonly no\n")
+    assert "no member: it has replication-mode async" in site.up()
+    sentinels = [f"--sentinel={each.address}" for each in site.plan.sentinels]
+    assert "can lose" not in site.trivet(
+        "form", *(node.address for node in site.plan.nodes), "--replicas=2", *sentinels
+    )
 
 
 @LAYOUTS

@@ -43,6 +43,7 @@ from trivet_deploy.servers.launcher.plan import (
     Options,
     check_access,
     check_ports,
+    conflict_with_sync,
     make_plan,
     proxy_obstacle,
 )
@@ -189,11 +190,11 @@ def _default_port(shape: Shape) -> int:
 def _check(folder: Path | None, plan: ClusterPlan, sync: bool | None) -> None:
     """Raise PlanError if the servers would be open, or cannot keep their mode. A new cluster has no `folder`."""
     check_access(plan)
-    if obstacle := settings.obstacle_to_sync(folder, plan):
-        if sync:
-            raise PlanError(obstacle)
-        if folder and saved_mode(folder, plan) == SYNC:
-            raise PlanError(f"{obstacle}. End that mode first, by `trivet up --no-sync` without this setting")
+    if sync and (obstacle := settings.obstacle_to_sync(folder, plan)):
+        raise PlanError(obstacle)
+    # Only new settings count. Saved ones can be those of a replica that is no member, and replicas can have been added.
+    if folder and saved_mode(folder, plan) == SYNC and (conflict := conflict_with_sync(plan.options.settings)):
+        raise PlanError(f"{conflict}. End that mode first, by `trivet up --no-sync` without this setting")
 
 
 def _mode_to_save(folder: Path, plan: ClusterPlan, sync: bool | None) -> str:

@@ -67,12 +67,18 @@ def sync_problem(info: Mapping[str, str]) -> str:
         return "loading" if info.get("replication_mode") == SYNC else ""
     if not is_active(info):
         return ": ".join(filter(None, (f"sync {info['sync_state']}", info.get("sync_reason"))))
-    return "" if info.get("sync_is_member") == "1" else ": ".join(filter(None, ("no member", info.get("sync_reason"))))
+    # A replica whose own settings keep it asynchronous never becomes a member, so nobody may wait for that.
+    return _no_member(info) if info.get("replication_mode") == SYNC else ""
+
+
+def _no_member(info: Mapping[str, str]) -> str:
+    return ": ".join(filter(None, ("no member", info.get("sync_reason")))) if info.get("sync_is_member") == "0" else ""
 
 
 def sync_state(info: Mapping[str, str]) -> str:
-    """Return sync_problem(), or ONE_COPY for a primary that is the only member."""
-    return sync_problem(info) or (ONE_COPY if info.get("role") == "master" and member_count(info) == 1 else "")
+    """Return sync_problem(), or why a node is no member, or ONE_COPY for a primary that is the only member."""
+    is_alone = info.get("role") == "master" and member_count(info) == 1
+    return sync_problem(info) or _no_member(info) or (ONE_COPY if is_alone else "")
 
 
 def promise(mode: str) -> str:

@@ -1,6 +1,6 @@
 """The settings with which synchronous replication could not keep its promise."""
 
-from trivet_node.config.settings import Config
+from trivet_node.config.settings import SETTINGS, Config
 
 ATTRIBUTES = (
     "replication_mode",
@@ -8,6 +8,10 @@ ATTRIBUTES = (
     "replica_read_only",
     "replica_ignore_maxmemory",
     "propagation_error_behavior",
+)
+# The settings that sync_conflict() reads, also under their older names.
+SETTING_NAMES = tuple(
+    name for name, row in SETTINGS.items() if row.attribute in ATTRIBUTES and name != "replication-mode"
 )
 
 

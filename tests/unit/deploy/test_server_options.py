@@ -69,7 +69,7 @@ def test_a_target_without_further_options_keeps_its_servers(target):
         ("all --no-cluster --primaries 2", "exactly one primary"),
         ("all --proxy --sentinels 0", "needs at least one sentinel"),
         ("all --sync --replicas 0", "needs a replica"),
-        ("all --sync --set appendonly=no", "needs appendonly yes"),
+        ("all --sync --set appendonly=no", "needs 'appendonly yes'"),
         ("all --wait --replicas 0", "it has no replicas"),
         ("all --port 65000", "port is a number from 1 to"),
         ("all --down-after-ms 0", "at least 1"),

@@ -10,7 +10,6 @@ from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem,
 from trivet_deploy.model.info import MODE_SETTING, SYNC, is_active, sync_problem
 from trivet_node.config import in_sync
 from trivet_node.config.loading import load_config
-from trivet_node.config.settings import SETTINGS
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import as_dict, info_fields
@@ -23,14 +22,13 @@ async def obstacle_to_default(cluster: ClusterConnections, nodes: Sequence[Addre
 
     Raises ClusterProblem, and what ServerConnection.call() raises.
     """
-    names = {row.name for row in SETTINGS.values() if row.attribute in in_sync.ATTRIBUTES} - {MODE_SETTING}
     for address in nodes:
         info = await _info(cluster, address)
         if info.get("replication_mode") != SYNC and info.get("replication_mode_named") != "0":
             is_chosen = "replication_mode_named" in info
             return f"{address} has {MODE_SETTING} async" if is_chosen else f"{address} is Redis or a Trivet before 0.11"
         try:
-            values = as_dict(await cluster.connection(address).call("CONFIG", "GET", *sorted(names)))
+            values = as_dict(await cluster.connection(address).call("CONFIG", "GET", *in_sync.SETTING_NAMES))
         except ErrorReply as error:
             return f"{address} refuses CONFIG: {error}"
         options = [f"--{name.decode()} {value.decode()}" for name, value in values.items()]

@@ -21,7 +21,7 @@ from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem,
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_info, ask_node, ask_places
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
-from trivet_deploy.model.info import ASYNC, SENTINELS_MIN, SYNC, promise, sync_problem
+from trivet_deploy.model.info import ASYNC, SENTINELS_MIN, SYNC, is_active, promise, sync_problem
 from trivet_deploy.model.sample import NodeSample
 from trivet_deploy.model.settings import APPENDFSYNC
 from trivet_wire.addresses import Address
@@ -101,7 +101,9 @@ class Upkeep:
 
     async def _begin_sync(self, cluster: ClusterConnections, nodes: Sequence[Address], timeout_s: float) -> str:
         """Give a ready cluster the default mode. If it stays asynchronous, return a line that says so, and why."""
-        if all(info.get("replication_mode") == SYNC for info in await _replication_of(cluster, nodes)):
+        # An asynchronous replica of a synchronous shard is active, too.
+        infos = await _replication_of(cluster, nodes)
+        if all(info.get("replication_mode") == SYNC or is_active(info) for info in infos):
             return ""
         if len(self.layout.sentinels) < SENTINELS_MIN:
             return f"{promise(ASYNC)}; synchronous replication needs --sentinel for {SENTINELS_MIN} sentinels"

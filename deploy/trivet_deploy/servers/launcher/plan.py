@@ -202,9 +202,20 @@ def sync_obstacle(shape: Shape, settings: Iterable[tuple[str, object]]) -> str:
         return f"synchronous replication needs at least {SENTINELS_MIN} sentinels, because they decide who is in sync"
     if not shape.replicas:
         return "synchronous replication needs a replica for each primary"
-    if {name.lower(): str(value).lower() for name, value in settings}.get("appendonly") == "no":
-        return "synchronous replication needs appendonly yes, so that a node keeps its writes through a restart"
-    return ""
+    return conflict_with_sync(settings)
+
+
+def conflict_with_sync(settings: Iterable[tuple[str, object]]) -> str:
+    """Return why a node with these settings cannot replicate synchronously, or an empty text."""
+    # The test kit imports this module, and should start without those of the node.
+    from trivet_node.config import in_sync, loading  # noqa: PLC0415
+
+    options = [f"--{name} {value}" for name, value in settings if name.lower() in in_sync.SETTING_NAMES]
+    try:
+        return in_sync.sync_conflict(loading.load_config(options, lambda _: []))
+    except loading.ConfigError:
+        # A node reports a wrong value itself.
+        return ""
 
 
 def proxy_obstacle(shape: Shape) -> str:

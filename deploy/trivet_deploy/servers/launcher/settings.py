@@ -6,7 +6,6 @@
 A setting replaces the lines that it outdates, and stands at the end of the file.
 """
 
-import contextlib
 from collections.abc import Callable, Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Final
@@ -110,16 +109,10 @@ def obstacle_to_sync(folder: Path | None, plan: ClusterPlan) -> str:
 
     A cluster without a `folder` is new.
     """
-    subjects = {(row.name,) for row in SETTINGS.values() if row.attribute in in_sync.ATTRIBUTES} - {(MODE_SETTING,)}
-    given = [words for words in _lines(plan.options.settings) if _subject(words) in subjects]
-    for node in plan.nodes:
-        lines = [*(_saved(folder, node, subjects) if folder else ()), *given]
-        # A node reports a wrong line itself.
-        with contextlib.suppress(ConfigError):
-            config = load_config([f"--{config_line(*words)}" for words in lines], lambda _: [])
-            if conflict := in_sync.sync_conflict(config):
-                return conflict
-    return sync_obstacle(plan.shape, ())
+    subjects = {(name,) for name in in_sync.SETTING_NAMES}
+    files = [_saved(folder, node, subjects) for node in plan.nodes] if folder else [[]]
+    saved = ([(words[0], words[-1]) for words in lines] for lines in files)
+    return next(filter(None, (sync_obstacle(plan.shape, [*each, *plan.options.settings]) for each in saved)), "")
 
 
 def current(folder: Path, plan: ClusterPlan, name: str) -> list[Setting]:
