@@ -118,8 +118,7 @@ def _check_answers(state: ClusterState) -> None:
     if not state.myself.is_voter() or (is_confirmed and not successors.awaits_successor(state)):
         state.unconfirmed_since_ms = NEVER
         state.has_lost_data = state.has_damaged_files = False
-        # This node accepts writes from now on. A replica that continues the loaded data would lack them.
-        state.loaded_history_id = ""
+        state.has_served = True
         if any(replica.claim_confirmed_ms < valid_from_ms for replica in _replicas(state)):
             state.renews_claim = True
     elif state.now_ms >= state.claim_request_at_ms:

@@ -188,9 +188,11 @@ class ClusterState:
         # The state was read from nodes.conf, so it may be out of date.
         self.restored: bool = False
         # The replication ID of the data that this node has loaded, if the replication offset came with the data. Then a
-        # replica can have newer data, until the claim is confirmed.
+        # replica can have newer data, until this node has served a write.
         self.loaded_history_id: str = ""
         self.loaded_offset: int = 0
+        # The claim was confirmed since the start. Earlier writes are no client's, such as the deletion of lost slots.
+        self.has_served: bool = False
         # The replication ID that this node's offset belongs to now. `myself.history_id` can be an earlier one.
         self.stream_id: bytes = b""
         # This primary has restarted without any data, and has not served since. Any replica's data are better.

@@ -418,6 +418,9 @@ def _report_replication(server: Server, state: ClusterState) -> None:
         # A replica that has come this far lacks no acknowledged write.
         state.myself.offset = min(state.myself.offset, server.flushed_offset)
     state.stream_id = replication.history.id
+    if state.has_served and replication.history.last_write > state.loaded_offset:
+        # A replica that continues the loaded data would lack this write.
+        state.loaded_history_id = ""
     state.data_shard_id = server.role.data_shard_id
     state.primary_silent_ms = 0 if primary_link is None else server.monotonic_ms - primary_link.contact_ms()
     state.accepts_handover = server.config.replica_priority != 0 and not server.shutdown.is_waiting()
