@@ -5,7 +5,7 @@ import secrets
 from collections.abc import Callable
 from pathlib import Path
 
-from trivet_deploy.model.info import MODE_SETTING
+from trivet_deploy.model.info import MODE_SETTING, SYNC
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.plan import (
     ClusterPlan,
@@ -67,8 +67,13 @@ def write_configuration(folder: Path, server: ServerPlan, plan: ClusterPlan) -> 
 
 def saved_mode(folder: Path, plan: ClusterPlan) -> str:
     """Return the replication mode in the nodes' files, where CONFIG REWRITE can change it. Empty if they name none."""
-    modes = (_saved_settings(folder, node).get(MODE_SETTING) for node in plan.nodes)
-    return next(filter(None, modes), "").lower()
+    return _typical_settings(folder, plan).get(MODE_SETTING, "").lower()
+
+
+def _typical_settings(folder: Path, plan: ClusterPlan) -> dict[str, str]:
+    """Return the saved settings of a node with the cluster's mode. A replica may be asynchronous on purpose."""
+    saved = filter(None, (_saved_settings(folder, node) for node in plan.nodes))
+    return max(saved, key=lambda each: (each.get(MODE_SETTING, "").lower() == SYNC, MODE_SETTING in each), default={})
 
 
 def write_private(path: Path, text: str, durably: bool = True) -> None:
@@ -95,9 +100,8 @@ def _inherited_settings(folder: Path, plan: ClusterPlan) -> dict[str, str]:
     They are in the file and not on the command line, so that CONFIG REWRITE can save other values. A cluster of an
     earlier release has no history, and gets none.
     """
-    for node in plan.nodes:
-        if saved := _saved_settings(folder, node):
-            return {name: value for name, value in saved.items() if name.startswith(_INHERITED)}
+    if saved := _typical_settings(folder, plan):
+        return {name: value for name, value in saved.items() if name.startswith(_INHERITED)}
     secret = {_SECRET: secrets.token_hex(32)} if plan.shape.is_cluster and plan.options.password else {}
     return secret | ({"aof-history-seconds": "3600"} if plan.shape.persistent else {})
 

@@ -9,7 +9,7 @@ import pytest
 from trivet_deploy.model.settings import PlanError, Shape
 from trivet_deploy.servers.launcher import known, members, renames
 from trivet_deploy.servers.launcher import state as state_file
-from trivet_deploy.servers.launcher.folders import config_path, write_configuration
+from trivet_deploy.servers.launcher.folders import config_path, saved_mode, write_configuration
 from trivet_deploy.servers.launcher.plan import Options, check_ports, make_plan, on_ports
 from trivet_deploy.servers.launcher.reconfiguration import reconfigure
 
@@ -117,3 +117,14 @@ def test_only_new_clusters_get_a_history(folder: Path) -> None:
     for node, path in zip(PLAN.nodes, paths, strict=True):
         write_configuration(folder, node, PLAN)
         assert "aof-history" not in path.read_text()
+
+
+def test_an_asynchronous_replica_does_not_decide_the_mode_of_its_cluster(tmp_path):
+    plan = make_plan(Shape(1, 2, 0, is_cluster=False), [7000, 7001, 7002], [])
+    first, second, new = plan.nodes
+    for node, mode in ((first, "async"), (second, "sync")):
+        (tmp_path / node.name).mkdir()
+        config_path(tmp_path, node).write_text(f"replication-mode {mode}\n")
+    write_configuration(tmp_path, new, plan)
+    assert saved_mode(tmp_path, plan) == "sync"
+    assert "replication-mode sync" in config_path(tmp_path, new).read_text().replace('"', "")
