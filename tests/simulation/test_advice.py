@@ -48,7 +48,7 @@ def test_links(group):
 def test_permissions(group):
     entry, replica = sentinels_of(group)[0], pair_of(group)[1]
     run(pair_of(group)[0], "SET key 1")
-    run(replica, "ACL SETUSER default -config|get -scan")
+    run(replica, "ACL SETUSER default -config|get -scan -scandigests")
     with advised(entry, "unchecked", "Permit refused commands"):
         run(replica, "ACL SETUSER default +config|get")
     with advised(entry, "not-compared", "Remove the cause", options=["--data"]):
