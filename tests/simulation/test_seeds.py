@@ -18,7 +18,7 @@ from tests.support.processes import wait_until
 from trivet_deploy.cli.simulate import simulate
 from trivet_deploy.internal.selftest.excuses import Reason
 from trivet_deploy.internal.selftest.load.receipts import NOT_RUN, RECOVERED
-from trivet_deploy.internal.selftest.seeds import much_data
+from trivet_deploy.internal.selftest.seeds import much_data, wrong_starts
 from trivet_deploy.internal.selftest.seeds.actions import slot_move
 from trivet_deploy.internal.selftest.seeds.plan import RECEIPTS, THEMES, Fault, SeedPlan, plan_of
 from trivet_deploy.internal.selftest.seeds.run import run_plan
@@ -101,6 +101,20 @@ def test_a_move_may_wait_for_a_lost_target_only_until_its_timeout_and_without_ho
     outcome = run_plan(SeedPlan(0, shape, ["log"], faults, latency_us=100, split_chance=0, duration_ms=500))
     assert outcome.failure == ("not healed: b1 still moves slots" if flaw else "")
     assert outcome.timeline[-1].time_ms > HEALED_LIMIT_MS
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("can_claim", [True, False])
+def test_a_second_node_in_one_directory_must_be_refused(can_claim):
+    def start_second_node(strike):
+        if not can_claim:
+            strike.node.storage.claims.clear()
+        return wrong_starts.second_node(strike)
+
+    faults = (Fault(start_second_node, 0, time_ms=100),)
+    outcome = run_plan(SeedPlan(0, Deployment(), ["log"], faults, latency_us=100, split_chance=0, duration_ms=500))
+    assert outcome.faults.total() == 1
+    assert outcome.failure == "" if can_claim else "a second node has started" in outcome.failure
 
 
 def test_the_quick_seeds_have_each_topology_in_each_mode():

@@ -79,6 +79,8 @@ class Storage:
         self.directory_error = 0
         self.sync_ms = 0.0
         self.capacity_bytes: int | None = None
+        # The paths that each running process has claimed.
+        self.claims: dict[Disk, set[Path]] = {}
         self._numbers = itertools.count(1)
         self._home = self.new_directory()
 
@@ -230,6 +232,11 @@ class SimulatedDisk(Disk):
 
     def absolute(self, name: str | Path) -> Path:
         return self._directory / name
+
+    def claim_shared(self, path: Path) -> bool:
+        self.spend(0)
+        self.storage.claims.setdefault(self, set()).add(path)
+        return any(path in paths for disk, paths in self.storage.claims.items() if disk is not self)
 
     def open(self, path: Path, mode: str) -> BinaryIO:
         if "r" not in mode and self._find(path) is None:

@@ -119,6 +119,7 @@ class SimulatedHost(Host):
 
     def kill(self) -> None:
         self._tasks.is_killed = True
+        self._owner.storage.claims.pop(self.disk, None)
         self.resume()
 
     def wake(self) -> None:

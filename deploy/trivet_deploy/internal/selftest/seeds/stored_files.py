@@ -1,6 +1,7 @@
 """Faults that make a node start with older or damaged files. Each returns whether it was possible."""
 
 import contextlib
+from collections.abc import Callable
 from typing import Final
 
 import attrs
@@ -28,6 +29,20 @@ def zeros_at_the_end(strike: Strike) -> bool:
 
 
 def flipped_bit(strike: Strike) -> bool:
+    def flip(data: bytearray, offset: int) -> None:
+        data[offset] ^= 1 << strike.random.randrange(8)
+
+    return _damage(strike, "a bit flips", flip)
+
+
+def cut_end(strike: Strike) -> bool:
+    def cut(data: bytearray, offset: int) -> None:
+        del data[offset:]
+
+    return _damage(strike, "its file is cut", cut)
+
+
+def _damage(strike: Strike, what: str, change: Callable[[bytearray, int], None]) -> bool:
     node, random = strike.node, strike.random
     saved = node.server.synchronous.saved_state if node.has_run else None
     # The only member would rightly refuse to start.
@@ -37,9 +52,9 @@ def flipped_bit(strike: Strike) -> bool:
         return False
     path, data = found[0], bytearray(found[1])
     offset = random.randrange(len(data))
-    data[offset] ^= 1 << random.randrange(8)
+    change(data, offset)
     node.storage.put(path, bytes(data))
-    return strike.lasts(f"is killed, and a bit flips at offset {offset} of {path}", node.start, node)
+    return strike.lasts(f"is killed, and {what} at offset {offset} of {path}", node.start, node)
 
 
 def older_copy(strike: Strike) -> bool:
@@ -51,6 +66,20 @@ def older_copy(strike: Strike) -> bool:
         if path.startswith(_DIRECTORY):
             node.storage.put(path, data)
     return strike.lasts("is killed, and gets an older copy of its files", node.start, node)
+
+
+def old_append_only_file(strike: Strike) -> bool:
+    """A node has had an append-only file for a while. Later it stops with a snapshot, and gets `appendonly yes`."""
+    node, system = strike.node, strike.system
+    if system.shape.appendfsync or not system.shape.has_files or not node.is_ready:
+        return False
+    node.settings["appendonly"] = "yes"
+    system.ask(node, "CONFIG", "SET", "appendonly", "yes")
+    strike.tell("gets an append-only file for a while", node)
+    delay_ms = strike.random.randint(200, 800)
+    strike.later(delay_ms, lambda: system.ask(node, "CONFIG", "SET", "appendonly", "no"))
+    strike.later(2 * delay_ms, lambda: faults.terminate(attrs.evolve(strike, victim=node)))
+    return True
 
 
 def restart_during_backup(strike: Strike) -> bool:

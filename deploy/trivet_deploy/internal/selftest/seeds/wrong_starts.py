@@ -1,4 +1,4 @@
-"""An operator starts a killed node with a file or a setting that would hide writes. The node must refuse to start."""
+"""An operator starts a node with a file or a setting that would hide writes. The node must refuse to start."""
 
 from collections.abc import Callable
 from functools import partial
@@ -32,6 +32,24 @@ def misplaced_snapshot(strike: Strike) -> bool:
         return False
     node.storage.put("dump.rdb", snapshot)
     return _start(strike, "with an old snapshot as dump.rdb", partial(node.storage.remove, "dump.rdb"))
+
+
+def second_node(strike: Strike) -> bool:
+    node, world = strike.node, strike.system.world
+    if not node.is_ready:
+        return False
+    second = SimulatedNode(world, f"second {node.name}", f"127.4.0.{len(world.machines)}", node.settings)
+    second.storage = node.storage
+    host = node.host
+
+    def check() -> None:
+        assert node.host is not host or second.exit_status == 1, f"a second node has started beside {node.name}"
+        second.kill()
+
+    strike.tell("gets a second node in its directory", node)
+    second.start()
+    world.after(_CORRECTED_AFTER_MS, check)
+    return True
 
 
 def _has_append_only_file(node: SimulatedNode) -> bool:
