@@ -36,8 +36,9 @@ def all_categories(flags: Iterable[str], given: Sequence[str]) -> list[str]:
 class CommandCatalog:
     """All commands and subcommands of a server. Names are in lower case; a subcommand's is `container|name`."""
 
-    def __init__(self, categories: Mapping[str, Sequence[str]]) -> None:
-        """`categories` are those of each command by its name."""
+    def __init__(self, categories: Mapping[str, Sequence[str]], writers: Sequence[str] = ()) -> None:
+        """`categories` are those of each command by its name. `-@write` denies the `writers` in any category."""
+        self.writers = writers
         self._categories = dict(categories)
         self._subcommands: dict[str, list[str]] = {}
         for name in categories:

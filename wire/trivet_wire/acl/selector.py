@@ -181,7 +181,9 @@ class Selector:
     def _set_category(self, category: str, *, allowed: bool) -> None:
         if category not in (*CATEGORIES, *MODULE_CATEGORIES, *NEWER_CATEGORIES):
             raise RuleError(UNKNOWN_COMMAND)
-        for name in self.catalog.in_category(category):
+        # Redis 8 has FT.CREATE only in @search. `+@write` does not allow it, but a read-only user must not run it.
+        writers = self.catalog.writers if category == "write" and not allowed else ()
+        for name in (*self.catalog.in_category(category), *writers):
             self.set_command(name, allowed=allowed)
 
     def _allow(self, name: bytes) -> None:

@@ -8,7 +8,7 @@ from typing import Final
 
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, IN_TRANSACTION, RESTRICTED, UNAUTHENTICATED, Client
 from trivet_node.clients.permissions import CHANNEL_COMMANDS
-from trivet_node.command import NO_AUTH, Command, keys_with_flags
+from trivet_node.command import NO_AUTH, WRITE, Command, keys_with_flags
 from trivet_node.server.state import Server
 from trivet_wire import errors
 from trivet_wire.acl import file
@@ -24,7 +24,8 @@ _WRITES: Final = frozenset(["insert", "delete", "update"])
 def define_users(server: Server) -> None:
     """Make the user `default`, when the table of commands is complete."""
     categories = {command.name: command.categories for command in server.commands_with_subcommands()}
-    server.users = Users(CommandCatalog(categories))
+    writers = [command.name for command in server.commands_with_subcommands() if command.flags & WRITE != 0]
+    server.users = Users(CommandCatalog(categories, writers))
     apply_settings(server)
     apply_password(server)
 

@@ -57,6 +57,19 @@ def test_the_categories_are_those_of_redis_8(node, rules, allowed):
     assert [line.split()[0] for line in lines if "NOPERM" not in str(client.run(f"FT.{line}"))] == allowed.split()
 
 
+@pytest.mark.parametrize(
+    "line",
+    ["CREATE new SCHEMA a TAG", "ALTER docs SCHEMA ADD b TAG", "ALIASADD b docs", "ALIASUPDATE a docs", "ALIASDEL a"],
+)
+@pytest.mark.parametrize("rules", ["+@all -@write", "+@search -@write"])
+def test_a_user_without_writes_changes_no_index_until_a_later_rule_allows_it(node, rules, line):
+    node.run("FT.ALIASADD a docs")
+    reader = user(node, f"~* {rules}")
+    assert "NOPERM" in str(reader.run(f"FT.{line}"))
+    assert found(reader)
+    assert user(node, f"~* {rules} +@search").run(f"FT.{line}") == b"OK"
+
+
 def test_no_other_reply_reveals_a_hidden_key(node):
     client = user(node, "+@all ~doc:a")
     assert client.run("FT.SEARCH docs * LIMIT 0 0") == [1]
