@@ -12,8 +12,9 @@ from trivet_wire.addresses import Address, parse_address
 from trivet_wire.client_tls import ClientFiles
 
 _FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
-# The first is that of redis-cli, the second that of the container image.
-PASSWORD_VARIABLES: Final = ("REDISCLI_AUTH", "TRIVET_PASSWORD")
+# The first is that of redis-cli, the second that of the container image. The image also names the variables of other
+# images. Outside of it, those usually have the password of some other server.
+PASSWORD_VARIABLES: Final = ("REDISCLI_AUTH", "TRIVET_PASSWORD", *os.environ.get("TRIVET_PASSWORD_ALIASES", "").split())
 TLS_VARIABLE: Final = "TRIVET_TLS_DIR"
 # The authority, the certificate and the key in that directory.
 TLS_FILES: Final = ("ca.crt", "tls.crt", "tls.key")
