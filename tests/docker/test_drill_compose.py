@@ -34,7 +34,7 @@ services:
 """
 LISTENERS = """
 import os, psutil
-host, port = os.environ["REDIS_URL"].removeprefix("redis://").split(":")
+host, port = os.environ["REDIS_URL"].rpartition("@")[2].split(":")
 found = [each.laddr for each in psutil.net_connections() if each.status == "LISTEN"]
 print("listens at", sorted("bridge" if each.ip == host else each.ip for each in found if each.port == int(port)))
 """
@@ -44,6 +44,18 @@ try:
     redis.Redis.from_url(os.environ["REDIS_URL"]).get("a")
 except redis.ResponseError as error:
     print("redirected to a listed node:", str(error).split()[-1] in os.environ["REDIS_CLUSTER_NODES"].split(","))
+"""
+LOGINS = """
+import os, redis
+from urllib.parse import urlsplit
+url = urlsplit(os.environ["REDIS_URL"])
+def admits(address, password):
+    try:
+        return redis.Redis.from_url(f"redis://{address}", password=password).ping()
+    except redis.AuthenticationError:
+        return False
+addresses = f"{url.hostname}:{url.port}", os.environ["REDIS_SENTINELS"].split(",")[0]
+print("admitted:", [admits(address, password) for password in (None, url.password) for address in addresses])
 """
 QUICK = "--probe-rate 3 --learn 2 --outage 4 --report drills"
 ONE_FAULT = "endpoint-resets --endpoint --allow-errors 1000"
@@ -125,6 +137,14 @@ def test_the_servers_listen_on_no_other_interface(tmp_path):
     (tmp_path / "look.py").write_text(LISTENERS)
     output = run_block("trivet drill --docker-bridge --run 'python look.py'", tmp_path, check=False)
     assert "listens at ['127.0.0.1', 'bridge']" in output
+
+
+@pytest.mark.parametrize(("options", "is_open"), [("", False), ("--set protected-mode=no", True)])
+def test_the_servers_on_the_bridge_demand_a_password(tmp_path, options, is_open):
+    require_docker()
+    (tmp_path / "look.py").write_text(LOGINS)
+    command = f"trivet drill --docker-bridge --no-cluster {options} --setup 'python look.py; false' --run true"
+    assert f"admitted: {[is_open, is_open, True, True]}" in run_block(command, tmp_path, check=False)
 
 
 @pytest.mark.nightly

@@ -1,6 +1,7 @@
 """`trivet drill`: turns the command's options into the servers to start, and the list of drills to run on them."""
 
 import random
+import secrets
 from collections.abc import Iterator, Sequence
 
 import attrs
@@ -115,8 +116,12 @@ def on_docker_bridge(kind: Servers) -> TargetKind:
     """Return the same servers for an application in containers. Raises ClickException."""
     if isinstance(kind, RunningKind) or Ability.LINKS not in kind.abilities:
         raise click.UsageError("--docker-bridge is for the drill's own local servers, not for --on or --target docker")
+    layout = kind.layout
+    if not layout.password and layout.settings.get("protected-mode") != "no":
+        # Behind the relay, each container looks local, so protected mode keeps nobody out.
+        layout = attrs.evolve(layout, password=secrets.token_hex(16))
     try:
-        return attrs.evolve(kind, bridge=bridge_address())
+        return attrs.evolve(kind, layout=layout, bridge=bridge_address())
     except LocalServerError as error:
         raise click.ClickException(f"--docker-bridge: {printable(str(error))}") from error
 

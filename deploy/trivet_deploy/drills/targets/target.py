@@ -17,7 +17,7 @@ from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.launcher.certificates import client_context
 from trivet_deploy.servers.launcher.plan import PRIMARY_NAME
 from trivet_deploy.testing.breakable import BreakableGroup
-from trivet_deploy.testing.group import listen_on_bridge, plan_of
+from trivet_deploy.testing.group import listen_on_bridge, plan_of, protect_sentinels
 from trivet_deploy.testing.lending import ADDRESS_VARIABLES, Lender
 from trivet_deploy.testing.standalone import endpoint_port_of
 from trivet_wire.addresses import Address
@@ -172,6 +172,7 @@ class GroupTarget(Target):
         self._bridge = bridge
         if bridge is not None:
             listen_on_bridge(group, bridge)
+            protect_sentinels(group)
         group.uses_links = bool(needs & (Ability.LINKS | Ability.ISOLATION))
         group.uses_clocks = bool(needs & Ability.CLOCK)
         group.relays_proxy = True
@@ -181,6 +182,7 @@ class GroupTarget(Target):
         self.shards = slot_ranges(primaries)
         self.failover_timeout_s = plan_of(group).shape.down_after_ms / MS_PER_S
         self._password = plan_of(group).options.password or None
+        self._sentinel_password = self._password if bridge else None
         self._lender = Lender(group, "trivet drill")
         self._lending = ExitStack()
 
@@ -213,8 +215,7 @@ class GroupTarget(Target):
         return shard_of(slot, self.shards)
 
     def options_of(self, process: Process) -> Options:
-        # These sentinels have no password.
-        return Options(password=None if process.is_sentinel else self._password, protocol=2)
+        return Options(password=self._sentinel_password if process.is_sentinel else self._password, protocol=2)
 
     def client(self, options: OptionArguments) -> BaseClient[bytes]:
         plan, options = plan_of(self.group), {**options, "password": self._password}
@@ -227,9 +228,10 @@ class GroupTarget(Target):
         if self.is_cluster:
             return ClusterClient(nodes, **options)
         if sentinels := [self.address_for_clients(each) for each in self.processes if each.is_sentinel]:
-            return SentinelClient(sentinels, client_name=options.get("client_name")).client(
-                self.primary_name, **options
+            watcher = SentinelClient(
+                sentinels, client_name=options.get("client_name"), password=self._sentinel_password
             )
+            return watcher.client(self.primary_name, **options)
         return Client(nodes[0].host, nodes[0].port, **options)
 
     def environment(self) -> dict[str, str]:
