@@ -12,6 +12,7 @@ from types import TracebackType
 from trivet_node.persistence.aof import OFF
 from trivet_node.server.persistence.snapshots import stop_background_save
 from trivet_node.server.state import Server
+from trivet_node.shell import backups
 from trivet_wire.host.host import Host
 
 
@@ -50,6 +51,7 @@ class ReceivedSnapshot:
             server.snapshots.scheduled = True
             return
         path = self._disk.absolute(server.config.dbfilename)
+        backups.forget_snapshot(self._disk, path)
         try:
             with self._disk.freed_in_background(path):
                 self._disk.rename(self._path, path)
@@ -57,6 +59,7 @@ class ReceivedSnapshot:
         except OSError as error:
             server.log.warning(f"Failed to replace {path.name} by the primary's snapshot: {error.strerror}")
             return
+        backups.remember_while_running(self._disk, server, path)
         server.snapshots.saved(server.monotonic_ms, int(server.keyspace.now_ms), int(server.keyspace.dirty))
 
     def __enter__(self) -> "ReceivedSnapshot":

@@ -94,6 +94,7 @@ def _finish_start(server: Server, aof: AofFiles) -> bool:
 def _guard_backup(host: Host, server: Server, path: Path, *, is_loaded: bool) -> None:
     """If the snapshot is a backup, keep the node's later snapshots from destroying it."""
     is_backup = backups.take_note(host.disk, path)
+    backups.remember_while_running(host.disk, server, path)
     if is_loaded:
         server.replication.has_loaded_backup = is_backup
     elif host.disk.is_file(path):

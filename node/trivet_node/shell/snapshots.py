@@ -67,6 +67,7 @@ class Snapshots(SnapshotControl):
     def save(self) -> bool:
         self._has_saved = False
         self.newer_file.save_begins()
+        backups.forget_snapshot(self._disk, self.path())
         try:
             sync_every_bytes = SYNC_EVERY_BYTES if self.server.config.rdb_save_incremental_fsync else 0
             with (
@@ -77,6 +78,8 @@ class Snapshots(SnapshotControl):
         except OSError as error:
             self.server.log.warning(f"Error trying to save the DB: {error.strerror}")
             return False
+        finally:
+            backups.remember_while_running(self._disk, self.server, self.path())
         self.newer_file.saved()
         self._has_saved = True
         self.server.log.notice("DB saved on disk")
@@ -98,6 +101,7 @@ class Snapshots(SnapshotControl):
             return False
         self.newer_file.save_begins()
         path = self.path()
+        backups.forget_snapshot(self._disk, path)
         config = self.server.config
         self._background_save = self._saver.start(
             self._saver.new_writer(),
@@ -128,6 +132,7 @@ class Snapshots(SnapshotControl):
             self._disk.delete_in_background(temporary_path(path, saving.child.pid))
             self.server.stopwatch.record_event_since(latency.UNLINK, started_us)
         self._background_save = None
+        backups.remember_while_running(self._disk, self.server, path)
         if succeeded:
             self.newer_file.saved()
         background_save_ended(self.server, succeeded)

@@ -60,6 +60,25 @@ def test_a_backup_is_kept_and_named(simulate, shape, place):
         assert [VALUE in data for data in named_files(system, node)] == [True] * (node is holder)
 
 
+@pytest.mark.parametrize("last", ["", "SAVE", "BGSAVE", "restart"])
+@pytest.mark.parametrize("is_replaced", [True, False])
+def test_a_backup_is_kept_after_a_crash_without_an_append_only_file(simulate, last, is_replaced):
+    system = simulate(SNAPSHOTS)
+    primary, replica = system.nodes
+    backup = back_up_and_flush(system, primary)
+    if last == "restart":
+        stop(system, replica)
+        start(system)
+    elif last:
+        assert system.call(replica, last) in (b"OK", b"Background saving started")
+        system.world.run(1000)
+    replica.kill()
+    if is_replaced:
+        replica.storage.put("dump.rdb", backup)
+    start(system)
+    assert [VALUE in data for data in named_files(system, replica)] == [True] * is_replaced
+
+
 def test_a_primary_that_has_served_its_backup_keeps_no_file_at_a_later_failover(simulate):
     system = simulate(attrs.evolve(SNAPSHOTS, sentinels=0))
     primary, replica = system.nodes
