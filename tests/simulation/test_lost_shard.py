@@ -185,3 +185,20 @@ def test_slots_that_were_moving_to_the_lost_shard_stay_with_their_source(simulat
     system.expect(lambda: lost not in system.shards, "the loss")
     system.operator.complete(tools.give_up_shard(lost[0], source))
     assert_given_up(system)
+
+
+def test_a_node_that_returns_keeps_its_keys_however_many_shards_have_taken_its_slots(simulate):
+    system = simulate(Deployment(shards=5, mode="async", sentinels=0))
+    lost = system.shards[0]
+    primary = lost[0]
+    keys = [key for key in (b"key:%03d:" % number for number in range(300)) if primary.claims(key_slot(key))]
+    for key in keys:
+        assert system.call(primary, "SET", key, "old") == b"OK"
+    system.world.run(1100)
+    lose(system, lost)
+    system.operator.complete(Tools(system.operator).give_up_shard(primary, system.nodes[0]))
+    primary.start()
+    system.world.run(8000)
+    files = [data for name, data in primary.storage.files().items() if name.startswith("replaced-")]
+    assert [key for key in keys if not any(key in data for data in files)] == []
+    assert len(files) > primary.server.config.replica_replaced_files

@@ -1,7 +1,8 @@
 """Writes, lists and limits the files `replaced-PORT-TIME*.rdb`. server/replication/replaced_data.py says when.
 
 Beyond `replica-replaced-files`, the file with the least at stake goes, even if it is the new one. Of two equal files,
-the older one goes. If the node cannot tell which is less, it keeps one file more.
+the older one goes. If the node cannot tell which is less, it keeps one file more. Files of slots are outside the limit:
+a node that loses its slots to several shards writes one for each, and each has other keys.
 """
 
 import contextlib
@@ -56,7 +57,7 @@ class _Stake(IntEnum):
     BACKUP = auto()
     # Writes that may be nowhere else. Such files rank by the bytes of these writes.
     WRITES = auto()
-    # The same, but their amount is unknown, as for slots or in files of earlier releases. These rank by their size.
+    # The same, but their amount is unknown, as in files of earlier releases. These rank by their size.
     UNMEASURED = auto()
 
 
@@ -220,8 +221,9 @@ class ReplacedFiles(ReplacedDataControl):
     def _surplus(self, new: Path) -> list[Path]:
         """Return the files to delete now that `new` is there. None of them is worth more than `new`."""
         limit = self._server.config.replica_replaced_files
-        others = sorted(each for each in self._find(f"{self._prefix()}*.rdb") if each.name != new.name)
-        if not 0 < limit <= len(others):
+        found = self._find(f"{self._prefix()}*.rdb")
+        others = sorted(each for each in found if each.name != new.name and kind_of(each.name) is not Replaced.SLOTS)
+        if kind_of(new.name) is Replaced.SLOTS or not 0 < limit <= len(others):
             return []
         worth = {each: self._worth(each) for each in (*others, new)}
         stake = worth[new][0]

@@ -46,8 +46,7 @@ _LOST: Final = "lost"
 FORGOTTEN: Final = "forgotten"
 _SILENT_FLAGS: Final = ("fail", "fail?", "noaddr")
 _IF_IT_RETURNS: Final = (
-    "the cluster ignores a lost node that returns, and that node can delete its keys. "
-    "Do not start it with its files: `trivet restore --replace` can read them"
+    "the cluster ignores a lost node that returns. To get its keys back, give its files to `trivet restore --replace`"
 )
 
 

@@ -156,7 +156,7 @@ class ReplacedData:
 def _is_at_limit(node: SimulatedNode, names: set[str]) -> bool:
     """Return whether earlier files with lost writes leave no room. A new one with fewer writes then goes at once."""
     kinds = [kind_of(name) for name in names if name.startswith("replaced-")]
-    return 0 < node.server.config.replica_replaced_files <= kinds.count(Replaced.WRITES) + kinds.count(Replaced.SLOTS)
+    return 0 < node.server.config.replica_replaced_files <= kinds.count(Replaced.WRITES)
 
 
 def _still_writes(node: SimulatedNode) -> bool:
