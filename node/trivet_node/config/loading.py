@@ -114,6 +114,7 @@ class _Loader:
         config = self.config
         if self.given.isdisjoint(("save", "appendonly")):
             config.appendonly = True
+        config.has_history_setting = "aof-history-seconds" in self.given
         if config.cluster_enabled and config.replicaof is not None:
             raise ConfigError(_fatal("replicaof directive not allowed in cluster mode"))
         if config.replication_mode == "sync" and sync_conflict(config):

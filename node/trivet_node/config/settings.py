@@ -411,6 +411,8 @@ class Config:
 
     # The absolute path of the configuration file, for CONFIG REWRITE. Empty if there is none.
     config_file: str = ""
+    # Whether the start or a CONFIG SET has named `aof-history-seconds`. Otherwise its 0 is no order to delete files.
+    has_history_setting: bool = False
     # The names and new names of `rename-command`, in order. A command with an empty new name is removed.
     renamed_commands: list[tuple[str, str]] = attrs.Factory(list)
     # The words of each line `user NAME RULE ...`, without the first one.

@@ -48,6 +48,11 @@ class HistoryFiles:
         server = self._server
         self._history.is_starting = False
         if server.config.aof_history_seconds == 0:
+            if self._history.generations and not server.config.has_history_setting:
+                server.log.warning(
+                    f"{self._directory} has a history, but aof-history-seconds is not set, so new writes are not added "
+                    "to it. Set it to continue the history, or set it to 0 to delete the earlier files."
+                )
             if loaded.is_timed:
                 # After a crash, the next commands would seem to have the last time in the file.
                 server.aof.append(aof_marks.encode_end(aof_marks.End(aof_marks.SETTING)))
@@ -104,9 +109,11 @@ class HistoryFiles:
         """Delete the oldest generations as far as their age, their size and the free space of the disk demand."""
         server, history = self._server, self._history
         config = server.config
-        while history.is_oldest_expired(config.aof_history_seconds * MS_PER_S, int(server.keyspace.now_ms)):
+        age_ms = config.aof_history_seconds * MS_PER_S
+        has_limits = age_ms != 0 or config.has_history_setting
+        while has_limits and history.is_oldest_expired(age_ms, int(server.keyspace.now_ms)):
             self._delete_oldest("")
-        while history.size_bytes() > config.aof_history_max_size:
+        while has_limits and history.size_bytes() > config.aof_history_max_size:
             # One generation can be nearly the whole history. After a FLUSHALL the next ones are small and come fast,
             # so keeping only the newest would make the mistake final.
             if 2 * (history.size_bytes() - sum(history.generations[0].sizes)) < config.aof_history_max_size:

@@ -179,6 +179,18 @@ def test_writes_without_the_history_have_no_time(world):
     assert entries(node, str) == [(None, "a"), (now_ms(node), "b"), (None, "c")]
 
 
+def test_only_an_explicit_0_deletes_the_history(world):
+    node = world.start(**HOUR)
+    node.run("SET a 1")
+    node.run("BGREWRITEAOF")
+    node.finish_rewrite()
+    node.restart().run("BGREWRITEAOF")
+    node.finish_rewrite()
+    assert [key for _, key in entries(node, str)] == ["a"]
+    node.run("CONFIG SET aof-history-seconds 0")
+    assert len(manifests(node)) == 1
+
+
 def test_times_go_on_after_a_failed_shutdown(world):
     node = world.start(**HOUR)
     node.storage.directory_error = errno.EIO

@@ -131,8 +131,9 @@ def _split_words(row: Setting, text: str) -> list[str]:
 
 def _apply(server: Server, values: dict[str, Any], before: dict[str, Any]) -> tuple[str, str] | None:
     """Apply the values. If one fails, restore the old values, and return its attribute and the reason."""
-    files = {row.attribute for row in SETTINGS.values() if row.names_file}
-    changed = [attribute for attribute, value in values.items() if value != before[attribute] or attribute in files]
+    # The same value has an effect, too: it loads a file again, or deletes a history that the start has found.
+    always = {row.attribute for row in SETTINGS.values() if row.names_file} | {"aof_history_seconds"}
+    changed = [attribute for attribute, value in values.items() if value != before[attribute] or attribute in always]
     if not changed:
         return None
     _assign(server, values, changed)
@@ -143,6 +144,7 @@ def _apply(server: Server, values: dict[str, Any], before: dict[str, Any]) -> tu
         _assign(server, before, changed)
         server.drivers.config.apply(changed)
     elif "aof_history_seconds" in changed or "aof_history_max_size" in changed:
+        server.config.has_history_setting |= "aof_history_seconds" in changed
         aof_history.apply_settings(server)
     return failure
 
