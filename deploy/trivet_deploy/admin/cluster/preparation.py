@@ -203,7 +203,8 @@ def _missing_settings(cluster: ClusterConnections, member: _Node, new: _Node) ->
     for name in (*(_BUS_SECRETS if new.get("masterauth") else _SECRETS), *_SHARED):
         if name not in member.settings or name not in new.settings or new.get(name) == member.get(name):
             continue
-        if new.get(name) == _default(name):
+        # The user may have chosen the default of appendfsync, and any other value is less durable.
+        if new.get(name) == _default(name) and name != "appendfsync":
             missing[name] = member.get(name)
         else:
             cluster.warn(f"{new.address} keeps its own {_shown(name, new.get(name))}, unlike {member.address}")
