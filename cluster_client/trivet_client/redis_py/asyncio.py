@@ -14,8 +14,9 @@ import redis.asyncio
 
 from trivet_client.client import BaseClient
 from trivet_client.errors import ClientError
-from trivet_client.redis_py import plans
-from trivet_client.redis_py.conversation import Conversation, Steps
+from trivet_client.redis_py import plans, replies
+from trivet_client.redis_py.conversation import Conversation
+from trivet_client.redis_py.plans import Steps
 from trivet_client.redis_py.settings import arguments_of_url, check_class, divide, settings_of, with_pool
 
 __all__ = ["Redis", "ConnectionPool", "Connection"]
@@ -36,7 +37,7 @@ class Connection(redis.asyncio.Connection):
         self._conversation = Conversation(settings_of(ours | {"protocol": int(self.protocol)}), BaseClient)
 
     # A pool or a library may assign another.
-    retry: Any = property(lambda _self: plans.NoRetry(), lambda _self, _value: None)
+    retry: Any = property(lambda _self: replies.NoRetry(), lambda _self, _value: None)
 
     @property
     def is_connected(self) -> bool:
@@ -67,7 +68,7 @@ class Connection(redis.asyncio.Connection):
         if not self._conversation.replies and not await self.can_read(timeout):
             return None
         if type(reply := self._conversation.replies.popleft()) is not bytes or self.encoder.decode_responses:
-            reply = plans.Answer(reply, self.encoder).value(disable_decoding)
+            reply = replies.Answer(reply, self.encoder).value(disable_decoding)
         handler = options.get("push_request") and getattr(self._parser, "pubsub_push_handler_func", None)
         return await handler(reply) if handler else reply
 
@@ -122,7 +123,7 @@ class Redis(redis.asyncio.Redis):
     async def execute_command(self, *words: Any, **options: Any) -> Any:
         # A connection from the pool would double the CPU time. But a tracer may have wrapped the method of redis-py.
         usual: Any = super().execute_command
-        sample: Any = not self.connection and plans.is_original(usual) and getattr(self.connection_pool, "_sample", 0)
+        sample: Any = not self.connection and replies.is_original(usual) and getattr(self.connection_pool, "_sample", 0)
         if not (found := sample and sample._conversation.shortcut(words, sample.encoder.encode)):
             return await usual(*words, **options)
         await found[0].run(found[1:])
@@ -151,10 +152,10 @@ class Redis(redis.asyncio.Redis):
             async for key in client.scan_iter(None if match is None else encoder.encode(match), count, _type):
                 yield key if "NEVER_DECODE" in options else encoder.decode(key)
         except ClientError as error:
-            raise plans.for_redis_py(error) from None
+            raise replies.for_redis_py(error) from None
 
 
-class _Answer(plans.Answer):
+class _Answer(replies.Answer):
     async def read_response(self, disable_decoding: bool = False) -> Any:
         return self.value(disable_decoding)
 
@@ -172,4 +173,4 @@ async def _run(steps: Steps[Any]) -> Any:
     except StopIteration as end:
         return end.value
     except ClientError as error:
-        raise plans.for_redis_py(error) from None
+        raise replies.for_redis_py(error) from None

@@ -7,15 +7,15 @@ which the async form must await, and receives its value.
 import math
 import sys
 from collections import deque
-from collections.abc import Callable, Generator, Sequence
-from typing import Any, Final, TypeVar, cast
+from collections.abc import Callable, Sequence
+from typing import Any, Final, cast
 
 import hiredis
 from attrs import evolve
 
 from trivet_client.client import BaseClient
 from trivet_client.clock import monotonic
-from trivet_client.core.calls import Call
+from trivet_client.core.calls import Call, TransactionCall
 from trivet_client.core.command_table import KNOWN_COMMANDS
 from trivet_client.core.feeds import CHANNEL, PATTERN, SHARD_CHANNEL, Topic
 from trivet_client.core.machine import Until
@@ -25,14 +25,13 @@ from trivet_client.core.watch import Watch
 from trivet_client.dispatcher import Dispatcher
 from trivet_client.errors import ClusterUnavailable, ConnectionLost, ConnectionRejected, ServerError, WatchError
 from trivet_client.redis_py import plans
-from trivet_client.redis_py.plans import Plan, Words
+from trivet_client.redis_py.plans import Plan, Steps, Words
+from trivet_client.redis_py.replies import check_outcomes
 from trivet_client.redis_py.settings import Settings, settings_of
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import ErrorReply, Reply
 
-T = TypeVar("T")
-Steps = Generator[Any, Any, T]
 _KINDS: Final = {b"": CHANNEL, b"P": PATTERN, b"S": SHARD_CHANNEL}
 _TOPICS: Final = {start + verb: kind for start, kind in _KINDS.items() for verb in (b"SUBSCRIBE", b"UNSUBSCRIBE")}
 # These commands change an argument of the connection, which then takes the client for its new arguments.
@@ -149,11 +148,11 @@ class Conversation:
         if all(words[0] in maker._simple for words in commands):
             calls = [maker.call(tuple(words)) for words in commands]
         else:
-            planned = yield from _plans(dispatcher, commands)
+            planned = yield from plans.plan_commands(dispatcher, commands, self._settings.splits_transactions)
             calls = [call for each in planned for call in each.calls]
         if calls:
             yield dispatcher.run(calls)
-            plans.check_outcomes(calls)
+            check_outcomes(calls)
         return [each.reply() for each in planned] if planned else [call.outcome for call in calls]
 
     def _run_own(self, client: BaseClient[bytes], name: bytes, words: Words, replies: list[Reply]) -> Steps[None]:
@@ -227,8 +226,8 @@ class Conversation:
         dispatcher, watch = client._dispatcher, self._watch and self._watch[1]
         if dispatcher.clustered and any(words[0].upper() == b"SCAN" for words in commands):
             raise ServerError("CROSSSLOT SCAN cannot be part of a transaction in a cluster")
-        planned = yield from _plans(dispatcher, commands)
-        parts = plans.parts_of(planned, dispatcher.clustered, watch.call if watch else None)
+        planned = yield from plans.plan_commands(dispatcher, commands, self._settings.splits_transactions)
+        parts = parts_of(planned, dispatcher.clustered, watch.call if watch else None)
         if all(each.calls for each in planned):
             if len(parts) > 1 and not self._settings.splits_transactions:
                 raise ServerError(_CROSS_SLOT)
@@ -242,7 +241,7 @@ class Conversation:
                 del parts[len(parts) if isinstance(parts[0].outcome, list) else 1 :]
             if rest := parts[1:] if watch else parts:
                 yield dispatcher.run(rest)
-            plans.check_outcomes(parts)
+            check_outcomes(parts)
             if any(isinstance(part.outcome, list) for part in parts):
                 for part in parts:
                     part.share_outcome()
@@ -281,7 +280,7 @@ class Conversation:
         if addition.error is not None:
             shell.apply(subscriber.remove, [topic for topic in topics if topic not in self._topics])
             raise addition.error
-        return plans.confirmations(name, topics, self._topics)
+        return confirmations(name, topics, self._topics)
 
 
 def _on_primaries(client: BaseClient[bytes]) -> Dispatcher:
@@ -325,13 +324,39 @@ def _source(settings: Settings, form: type[Any]) -> Steps[Source]:
     return _CLUSTERS.setdefault(addresses, ClusterSource(addresses))
 
 
-def _plans(dispatcher: Dispatcher, commands: list[Words]) -> Steps[list[Plan]]:
-    planned, maker, topology = [], dispatcher.calls, None
-    for words in commands:
-        if not maker.table.describes(words[0]):
-            yield dispatcher.learn(words[0])
-        if is_broadcast := dispatcher.clustered and plans.name_of(words) in plans.BROADCASTS:
-            # No node redirects such a command, so only a new topology shows a new shard.
-            topology = topology or (yield dispatcher.refresh())
-        planned.append(plans.plan(maker, words, topology if is_broadcast else None))
-    return planned
+def confirmations(name: bytes, topics: Sequence[Topic], subscribed: dict[Topic, None]) -> list[Reply]:
+    """Apply SUBSCRIBE or one of its kin to `subscribed`, and return the replies of a server."""
+    is_sharded, replies = name in (b"SSUBSCRIBE", b"SUNSUBSCRIBE"), []
+    count = sum((topic.kind == SHARD_CHANNEL) == is_sharded for topic in subscribed) - len(subscribed)
+    for topic in topics:
+        subscribed[topic] = None
+        if b"UN" in name:
+            del subscribed[topic]
+        replies.append([name.lower(), topic.name, count + len(subscribed)])
+    return replies or [[name.lower(), None, count + len(subscribed)]]
+
+
+class Part(TransactionCall):
+    """The transaction of one slot."""
+
+    def reply_from(self, replies: list[Reply]) -> Reply:
+        for call, reply in zip(self.calls, replies[1:], strict=False):
+            call.outcome = reply
+        return super().reply_from(replies)
+
+    def share_outcome(self) -> None:
+        """Give each call its reply, after at least one part has run. EXECABORT would then invite a repetition."""
+        if isinstance(self.outcome, Exception) and str(self.outcome).startswith("EXECABORT"):
+            self.outcome = ErrorReply("ERR this slot has refused its part of the transaction, but other parts have run")
+        for index, call in enumerate(self.calls):
+            call.outcome = self.outcome[index] if isinstance(self.outcome, list) else self.outcome
+
+
+def parts_of(plans: Sequence[Plan], clustered: bool, watch: Call | None) -> list[Part]:
+    """Return a transaction for each slot. The first has the watched slot, and the commands without keys."""
+    calls = [(call.slot if call.keys or call.is_broadcast else None, call) for each in plans for call in each.calls]
+    first = watch.slot if watch else next((slot for slot, _ in calls if slot is not None), None)
+    groups: dict[int | None, list[Call]] = {first: []}
+    for slot, call in calls:
+        groups.setdefault(slot if clustered and slot is not None else first, []).append(call)
+    return [Part(group, slot) for slot, group in groups.items()]

@@ -2,35 +2,25 @@
 
 import random
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Sequence
 from itertools import chain
 from operator import itemgetter
-from types import MethodType
-from typing import Any, ClassVar, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 from weakref import WeakValueDictionary
 
-import redis
-from attrs import define
-from redis.connection import DefaultParser, Encoder  # type: ignore[attr-defined]
-
-from trivet_client import errors
-from trivet_client.core.calls import Call, CallMaker, TransactionCall, full_name
-from trivet_client.core.feeds import SHARD_CHANNEL, Topic
-from trivet_client.errors import ClientError, CrossSlotError, ServerError
+from trivet_client.core.calls import Call, CallMaker, full_name
+from trivet_client.dispatcher import Dispatcher
+from trivet_client.errors import CrossSlotError
 from trivet_client.slots import key_slot
 from trivet_client.topology import Topology
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import ErrorReply, Reply
 
+T = TypeVar("T")
 Words = list[bytes]
-
-
-class ClusterUnavailable(redis.ConnectionError, errors.ClusterUnavailable):
-    """Nothing has been written."""
-
-
-class ConnectionLost(redis.ConnectionError, errors.ConnectionLost):
-    """The command, or a part of the pipeline, may have run."""
+# Both forms of the classes share this module. So a function that waits is a generator: it yields each result of the
+# dispatcher, which the async form must await, and receives its value.
+Steps = Generator[Any, Any, T]
 
 
 _first: Final[Callable[[list[Reply]], Reply]] = itemgetter(0)
@@ -112,96 +102,14 @@ def _by_slot(maker: CallMaker, words: Words, step: int) -> Plan:
     return Plan(calls, values if words[0].upper() == b"MGET" else _first if step == 2 else sum)
 
 
-def confirmations(name: bytes, topics: Sequence[Topic], subscribed: dict[Topic, None]) -> list[Reply]:
-    """Apply SUBSCRIBE or one of its kin to `subscribed`, and return the replies of a server."""
-    is_sharded, replies = name in (b"SSUBSCRIBE", b"SUNSUBSCRIBE"), []
-    count = sum((topic.kind == SHARD_CHANNEL) == is_sharded for topic in subscribed) - len(subscribed)
-    for topic in topics:
-        subscribed[topic] = None
-        if b"UN" in name:
-            del subscribed[topic]
-        replies.append([name.lower(), topic.name, count + len(subscribed)])
-    return replies or [[name.lower(), None, count + len(subscribed)]]
-
-
-class Part(TransactionCall):
-    """The transaction of one slot."""
-
-    def reply_from(self, replies: list[Reply]) -> Reply:
-        for call, reply in zip(self.calls, replies[1:], strict=False):
-            call.outcome = reply
-        return super().reply_from(replies)
-
-    def share_outcome(self) -> None:
-        """Give each call its reply, after at least one part has run. EXECABORT would then invite a repetition."""
-        if isinstance(self.outcome, Exception) and str(self.outcome).startswith("EXECABORT"):
-            self.outcome = ErrorReply("ERR this slot has refused its part of the transaction, but other parts have run")
-        for index, call in enumerate(self.calls):
-            call.outcome = self.outcome[index] if isinstance(self.outcome, list) else self.outcome
-
-
-def parts_of(plans: Sequence[Plan], clustered: bool, watch: Call | None) -> list[Part]:
-    """Return a transaction for each slot. The first has the watched slot, and the commands without keys."""
-    calls = [(call.slot if call.keys or call.is_broadcast else None, call) for each in plans for call in each.calls]
-    first = watch.slot if watch else next((slot for slot, _ in calls if slot is not None), None)
-    groups: dict[int | None, list[Call]] = {first: []}
-    for slot, call in calls:
-        groups.setdefault(slot if clustered and slot is not None else first, []).append(call)
-    return [Part(group, slot) for slot, group in groups.items()]
-
-
-def check_outcomes(calls: Sequence[Call]) -> None:
-    """Raise if a call has got no reply. redis-py raises one error for a whole pipeline, so it must hold for all."""
-    failures = [each.outcome for each in calls if isinstance(each.outcome, ClientError)]
-    for failure in sorted(failures, key=lambda each: not isinstance(each, errors.ConnectionLost)):
-        writes = (call.outcome for call in calls if not call.info.reads_only)
-        if isinstance(failure, errors.ClusterUnavailable) and not all(type(each) is type(failure) for each in writes):
-            raise ConnectionLost(f"some commands have run, but {failure}")
-        if not isinstance(failure, ServerError):
-            raise failure
-
-
-def for_redis_py(error: ClientError | ErrorReply) -> Exception:
-    if isinstance(error, ServerError | ErrorReply):
-        parse: Callable[[str], Exception] = DefaultParser.parse_error
-        return parse(str(error))
-    return (ConnectionLost if isinstance(error, errors.ConnectionLost) else ClusterUnavailable)(str(error))
-
-
-def converted(reply: Reply, encoder: Encoder | None) -> Reply:
-    """Return the reply as the parser of redis-py would. Without an `encoder`, bytes stay bytes."""
-    if type(reply) is bytes:
-        return reply if encoder is None else reply.decode(encoder.encoding, encoder.encoding_errors)
-    if isinstance(reply, list):
-        return [converted(each, encoder) for each in reply]
-    if isinstance(reply, dict):
-        return {converted(key, encoder): converted(value, encoder) for key, value in reply.items()}
-    if isinstance(reply, set):
-        return {converted(each, encoder) for each in reply}
-    return for_redis_py(reply) if isinstance(reply, ClientError | ErrorReply) else reply
-
-
-def is_original(method: Any) -> bool:
-    return type(method) is MethodType and method.__func__.__globals__["__name__"].startswith("redis.")
-
-
-@define
-class Answer:
-    """One reply, in place of the connection that redis-py would read it from."""
-
-    reply: Reply
-    encoder: Encoder
-    _resp2_fallback: ClassVar = False
-
-    def value(self, disable_decoding: bool) -> Reply:
-        reply = converted(self.reply, self.encoder if self.encoder.decode_responses and not disable_decoding else None)
-        if isinstance(reply, Exception):
-            raise reply
-        return reply
-
-
-class NoRetry:
-    """It reports no failure: redis-py would turn a lost reply to EXEC into a WatchError, and callers then repeat."""
-
-    def call_with_retry(self, do: Callable[[], Any], *_arguments: object, **_options: object) -> Any:
-        return do()
+def plan_commands(dispatcher: Dispatcher, commands: Sequence[Words], allows_split: bool) -> Steps[list[Plan]]:
+    """Return a plan for each command. `allows_split` is the option `split_transactions`."""
+    planned, maker, topology = [], dispatcher.calls, None
+    for words in commands:
+        if not maker.table.describes(words[0]):
+            yield dispatcher.learn(words[0])
+        if is_broadcast := dispatcher.clustered and name_of(words) in BROADCASTS:
+            # No node redirects such a command, so only a new topology shows a new shard.
+            topology = topology or (yield dispatcher.refresh())
+        planned.append(plan(maker, words, topology if is_broadcast else None))
+    return planned

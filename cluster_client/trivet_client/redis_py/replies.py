@@ -1,0 +1,79 @@
+"""Turns replies and errors into those of redis-py."""
+
+from collections.abc import Callable, Sequence
+from types import MethodType
+from typing import Any, ClassVar
+
+import redis
+from attrs import define
+from redis.connection import DefaultParser, Encoder  # type: ignore[attr-defined]
+
+from trivet_client import errors
+from trivet_client.core.calls import Call
+from trivet_client.errors import ClientError, ServerError
+from trivet_wire.reply_reader import ErrorReply, Reply
+
+
+class ClusterUnavailable(redis.ConnectionError, errors.ClusterUnavailable):
+    """Nothing has been written."""
+
+
+class ConnectionLost(redis.ConnectionError, errors.ConnectionLost):
+    """The command, or a part of the pipeline, may have run."""
+
+
+def check_outcomes(calls: Sequence[Call]) -> None:
+    """Raise if a call has got no reply. redis-py raises one error for a whole pipeline, so it must hold for all."""
+    failures = [each.outcome for each in calls if isinstance(each.outcome, ClientError)]
+    for failure in sorted(failures, key=lambda each: not isinstance(each, errors.ConnectionLost)):
+        writes = (call.outcome for call in calls if not call.info.reads_only)
+        if isinstance(failure, errors.ClusterUnavailable) and not all(type(each) is type(failure) for each in writes):
+            raise ConnectionLost(f"some commands have run, but {failure}")
+        if not isinstance(failure, ServerError):
+            raise failure
+
+
+def for_redis_py(error: ClientError | ErrorReply) -> Exception:
+    if isinstance(error, ServerError | ErrorReply):
+        parse: Callable[[str], Exception] = DefaultParser.parse_error
+        return parse(str(error))
+    return (ConnectionLost if isinstance(error, errors.ConnectionLost) else ClusterUnavailable)(str(error))
+
+
+def converted(reply: Reply, encoder: Encoder | None) -> Reply:
+    """Return the reply as the parser of redis-py would. Without an `encoder`, bytes stay bytes."""
+    if type(reply) is bytes:
+        return reply if encoder is None else reply.decode(encoder.encoding, encoder.encoding_errors)
+    if isinstance(reply, list):
+        return [converted(each, encoder) for each in reply]
+    if isinstance(reply, dict):
+        return {converted(key, encoder): converted(value, encoder) for key, value in reply.items()}
+    if isinstance(reply, set):
+        return {converted(each, encoder) for each in reply}
+    return for_redis_py(reply) if isinstance(reply, ClientError | ErrorReply) else reply
+
+
+def is_original(method: Any) -> bool:
+    return type(method) is MethodType and method.__func__.__globals__["__name__"].startswith("redis.")
+
+
+@define
+class Answer:
+    """One reply, in place of the connection that redis-py would read it from."""
+
+    reply: Reply
+    encoder: Encoder
+    _resp2_fallback: ClassVar = False
+
+    def value(self, disable_decoding: bool) -> Reply:
+        reply = converted(self.reply, self.encoder if self.encoder.decode_responses and not disable_decoding else None)
+        if isinstance(reply, Exception):
+            raise reply
+        return reply
+
+
+class NoRetry:
+    """It reports no failure: redis-py would turn a lost reply to EXEC into a WatchError, and callers then repeat."""
+
+    def call_with_retry(self, do: Callable[[], Any], *_arguments: object, **_options: object) -> Any:
+        return do()
