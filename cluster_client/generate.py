@@ -4,6 +4,7 @@ Stubs. The typed commands run unchanged in async clients, blocking clients and p
 differs, so the other two forms are stubs for type checkers and editors.
 
 Blocking copies. Each module of BLOCKING_MODULES has a copy without `async` and `await` in `trivet_client/sync/`.
+The classes for redis-py have theirs in `trivet_client/redis_py/`, because they need that library.
 """
 
 import argparse
@@ -38,6 +39,9 @@ BLOCKING_MODULES: Final[tuple[str, ...]] = (
     # Both forms use the one `recipes/shared/`.
     *sorted(f"recipes/{path.name}" for path in (PACKAGE / "recipes").glob("*.py")),
 )
+
+# The modules of `redis_py/` with a copy in `redis_py/blocking/`.
+REDIS_PY_MODULES: Final = ("conversation", "runner", "sources", "subscriptions", "transactions")
 
 # The blocking forms of these modules are not generated.
 WRITTEN_TWICE: Final = ("runtime.py", "tasks.py")
@@ -74,12 +78,22 @@ def generated_files() -> dict[Path, str]:
     for name in BLOCKING_MODULES:
         files[f"sync/{name}"] = name, blocking_copy((PACKAGE / name).read_text(), BLOCKING_MODULES + WRITTEN_TWICE)
     # As in redis-py, the package itself has the blocking classes.
-    classes = re.sub(r"\bredis\.asyncio\b", "redis", (PACKAGE / "redis_py/asyncio.py").read_text())
-    files["redis_py/__init__.py"] = "redis_py/asyncio.py", blocking_copy(classes, BLOCKING_MODULES + WRITTEN_TWICE)
+    files["redis_py/__init__.py"] = _redis_py_copy("asyncio")
+    files["redis_py/blocking/__init__.py"] = "redis_py/", '"""The blocking forms of the modules behind the classes."""'
+    for name in REDIS_PY_MODULES:
+        files[f"redis_py/blocking/{name}.py"] = _redis_py_copy(name)
     return {
         PACKAGE / name: formatted(f"{_HEADER}trivet_client/{origin} by generate.py. Do not edit.\n{text}", name)
         for name, (origin, text) in files.items()
     }
+
+
+def _redis_py_copy(module: str) -> tuple[str, str]:
+    """Return the path of a module of `redis_py/`, and its blocking form."""
+    path = f"redis_py/{module}.py"
+    source = re.sub(r"\bredis\.asyncio\b", "redis", (PACKAGE / path).read_text())
+    source = re.sub(rf"\bredis_py\.(?=(?:{'|'.join(REDIS_PY_MODULES)}) import)", "redis_py.blocking.", source)
+    return path, blocking_copy(source, BLOCKING_MODULES + WRITTEN_TWICE)
 
 
 def blocking_copy(source: str, blocking_modules: Iterable[str]) -> str:

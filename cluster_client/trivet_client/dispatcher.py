@@ -31,6 +31,7 @@ class Dispatcher:
     is_patient = False
     # The transaction whose link the calls use.
     watch: Watch | None = None
+    _policies: tuple[Policy, ...] = ()
 
     def __init__(self, source: Source, options: Options, rng: random.Random) -> None:
         self.options = options
@@ -48,6 +49,12 @@ class Dispatcher:
         other.options = options
         return other
 
+    def with_policy(self, policy: Policy) -> Self:
+        """Return a dispatcher with the same connections, whose batches ask `policy` before all others."""
+        other = shallow_copy(self)
+        other._policies = policy, *self._policies
+        return other
+
     def run(self, calls: Sequence[Call]) -> Awaitable[None]:
         """Give each call its outcome."""
         policies: tuple[Policy, ...] = (Caching(),) if self._has_cache else ()
@@ -55,7 +62,7 @@ class Dispatcher:
             policies = Watched(self.watch, calls), *policies
         elif self.options.fail_fast and not self.is_patient:
             policies = FailFast(), *policies
-        batch = Batch(calls, self.options, policies, self.is_patient)
+        batch = Batch(calls, self.options, self._policies + policies, self.is_patient)
         return self.runtime.shell().run(batch) if self.options.on_event is None else self._run_and_report(batch)
 
     async def reply(self, call: Call) -> Any:

@@ -77,6 +77,11 @@ async def sleep(seconds: float) -> None:
             timer.cancel()
 
 
+async def catch_up(_shell: RunningShell) -> None:
+    """Let the shell read what has arrived, without waiting for more."""
+    await (sleep(0) if is_trio() else asyncio.sleep(0))
+
+
 def checked_callback(name: str, function: Callable[..., object], awaits_task: bool = True) -> Callable[..., Any]:
     """Wrap a user's function, which may be plain or async. The blocking form refuses an async one by its `name`.
 

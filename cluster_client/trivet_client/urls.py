@@ -36,6 +36,8 @@ def _boolean(text: str) -> bool:
 
 
 def _verify_mode(text: str) -> ssl.VerifyMode:
+    if text.lower() in ("true", "false"):
+        return ssl.CERT_REQUIRED if _boolean(text) else ssl.CERT_NONE
     return ssl.VerifyMode(int(text)) if text.isdigit() else ssl.VerifyMode["CERT_" + text.upper().removeprefix("CERT_")]
 
 
@@ -83,8 +85,11 @@ def match_url(url: str) -> re.Match[str]:
     return parts
 
 
-def parse_url(url: str, overrides: dict[str, Any]) -> Url:
-    """`overrides` replace the options of the URL. Raises ValueError, or OSError for an unreadable certificate."""
+def parse_url(url: str, overrides: dict[str, Any], trusts_system: bool = False) -> Url:
+    """`overrides` replace the options of the URL. Raises ValueError, or OSError for an unreadable certificate.
+
+    With `trusts_system`, the authorities of the URL add to those of the system. Otherwise they replace them.
+    """
     parts = match_url(url)
     options: dict[str, Any] = {
         name: unquote(text) for name, text in (("username", parts["user"]), ("password", parts["password"])) if text
@@ -107,7 +112,7 @@ def parse_url(url: str, overrides: dict[str, Any]) -> Url:
     options = {name: value for name, value in options.items() if name not in (*IGNORED, "socket_keepalive")}
     tls = _take(options, "ssl_")
     if parts["tls"]:
-        options["tls"] = overrides.pop("tls", None) or _tls_context(tls)
+        options["tls"] = overrides.pop("tls", None) or _tls_context(tls, trusts_system)
     elif tls:
         raise ValueError("the parameters ssl_... need a URL with rediss")
     if overrides.get("credentials"):
@@ -181,13 +186,17 @@ def _take(options: dict[str, Any], prefix: str) -> dict[str, Any]:
     return {name.removeprefix(prefix): options.pop(name) for name in list(options) if name.startswith(prefix)}
 
 
-def _tls_context(settings: dict[str, Any]) -> ssl.SSLContext:
+def _tls_context(settings: dict[str, Any], trusts_system: bool) -> ssl.SSLContext:
     authority, certificate, key, password = map(settings.get, ("ca_certs", "certfile", "keyfile", "password"))
-    return ClientFiles(authority, certificate, key, password, functools.partial(_trusting, settings)).context()
+    return ClientFiles(
+        authority, certificate, key, password, functools.partial(_trusting, settings, trusts_system)
+    ).context()
 
 
-def _trusting(settings: dict[str, Any], authority: str | None) -> ssl.SSLContext:
+def _trusting(settings: dict[str, Any], trusts_system: bool, authority: str | None) -> ssl.SSLContext:
     context = trusting_context(authority, settings.get("ca_path"), settings.get("ca_data"))
+    if trusts_system and (authority or settings.get("ca_path") or settings.get("ca_data")):
+        context.load_default_certs()
     mode = settings.get("cert_reqs", ssl.CERT_REQUIRED)
     context.check_hostname = settings.get("check_hostname", True) and mode != ssl.CERT_NONE
     context.verify_mode = mode

@@ -214,11 +214,9 @@ def test_a_second_watch_hides_no_change_from_a_new_connection(connect, trivet_se
 def test_a_lost_reply_doubles_no_write(connect, trivet_cluster):
     with pytest.warns(UserWarning, match="ignores the option retry"):
         r = connect(trivet_cluster.url, retry=Retry(NoBackoff(), 5))
-    # The blocking class takes a shortcut from the second time on.
-    for _ in range(2):
-        with trivet_cluster.reply_lost("INCRBY"), pytest.raises(redis.ConnectionError) as caught:
-            r.incrby("a", 1)
-        assert isinstance(caught.value, ConnectionLost)
+    with trivet_cluster.reply_lost("INCRBY"), pytest.raises(redis.ConnectionError) as caught:
+        r.incrby("a", 1)
+    assert isinstance(caught.value, ConnectionLost)
     # redis-py would raise a WatchError, after which callers try again.
     pipe = r.pipeline()
     pipe.watch("a")
@@ -226,7 +224,7 @@ def test_a_lost_reply_doubles_no_write(connect, trivet_cluster):
     with trivet_cluster.reply_lost("EXEC"), pytest.raises(ConnectionLost):
         pipe.incr("a").execute()
     with trivet_cluster.reply_lost("GET"):
-        assert r.get("a") == b"3"
+        assert r.get("a") == b"2"
 
 
 @pytest.mark.trivet_sentinels(sync=True)
@@ -371,7 +369,7 @@ def test_a_pool_of_redis_py_cannot_drop_tls_silently(form):
     with pytest.raises(TypeError, match="ssl=True"):
         theirs.ConnectionPool(**arguments).make_connection()
     connection = theirs.ConnectionPool(**arguments, ssl=True).make_connection()
-    assert connection._conversation._settings.options.tls is not None
+    assert connection._settings.options.tls is not None
 
 
 def test_a_password_that_is_no_text_is_refused():

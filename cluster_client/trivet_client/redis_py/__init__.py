@@ -7,20 +7,33 @@ if nothing has been written, or a `ConnectionLost` if the command, or a part of 
 """
 
 import inspect
+import math
 import sys
-from collections.abc import Iterator
-from typing import Any, Self
+from collections.abc import Iterable, Iterator
+from typing import Any, Final, Self
+
+import hiredis
+import redis
+
+# An older version would fail later, with an error that does not name the cause.
+if redis.VERSION[:2] < (6, 2):
+    raise ImportError(f"trivet_client.redis_py needs redis-py 6.2 or newer, but {redis.__version__} is installed")
 
 import redis
 
 from trivet_client.errors import ClientError
-from trivet_client.redis_py import plans, replies
-from trivet_client.redis_py.conversation import Conversation
-from trivet_client.redis_py.plans import Steps
-from trivet_client.redis_py.settings import arguments_of_url, check_class, divide, settings_of, with_pool
-from trivet_client.sync.client import BaseClient
+from trivet_client.redis_py import plans
+from trivet_client.redis_py.blocking.conversation import Conversation
+from trivet_client.redis_py.blocking.runner import KeyIteration
+from trivet_client.redis_py.blocking.sources import shared_dispatcher
+from trivet_client.redis_py.replies import NO_RETRY, ConnectionLost, converted, for_redis_py
+from trivet_client.redis_py.settings import SHARED, arguments_of_url, check_class, divide, settings_of, with_pool
+from trivet_client.sync.scans import DEFAULT_COUNT
 
 __all__ = ["Redis", "ConnectionPool", "Connection"]
+
+# The option of execute_command() that carries a `KeyIteration` to the connection.
+_ITERATION: Final = "trivet_iteration"
 
 
 class Connection(redis.Connection):
@@ -35,43 +48,90 @@ class Connection(redis.Connection):
             raise TypeError("a pool of redis-py drops the TLS of rediss:// for this class: pass ssl=True or ssl=False")
         ours, theirs = divide(arguments)
         super().__init__(**theirs)  # type: ignore[no-untyped-call, unused-ignore]
-        self._conversation = Conversation(settings_of(ours | {"protocol": int(self.protocol)}), BaseClient)
+        ours["protocol"] = int(self.protocol)
+        self._settings = settings_of(ours, is_async=inspect.iscoroutinefunction(Connection.connect))
+        self._first_attributes = {name: getattr(self, name, None) for name in SHARED}
+        self._conversation: Conversation | None = None
 
     # A pool or a library may assign another.
-    retry: Any = property(lambda _self: replies.NoRetry(), lambda _self, _value: None)
+    retry: Any = property(lambda _self: NO_RETRY, lambda _self, _value: None)
 
     @property
     def is_connected(self) -> bool:
-        return self._conversation.client is not None
+        return self._conversation is not None and not self._conversation.is_closed
 
     def connect(self) -> None:
-        if self._conversation.client is None:
-            _run(self._conversation.connect())
-            # A PubSub subscribes again.
-            for reference in list(self._connect_callbacks):
-                if (callback := reference()) is not None:
-                    callback(self)  # type: ignore[misc, unused-ignore]
+        self._connected()
 
     def disconnect(self, *_arguments: Any, **_options: Any) -> None:
-        self._conversation.close()
+        conversation, self._conversation = self._conversation, None
+        if conversation is not None:
+            conversation.close()
+
+    def should_reconnect(self) -> bool:
+        """A pool asks this when it gets the connection back. Unread replies must not reach the next caller."""
+        conversation = self._conversation
+        return conversation is not None and bool(conversation.replies) and conversation.subscriptions is None
+
+    def send_command(self, *words: Any, **options: Any) -> None:
+        self._send(self.pack_command(*words), options.get(_ITERATION))  # type: ignore[no-untyped-call, unused-ignore]
 
     def send_packed_command(self, command: Any, check_health: bool = True) -> None:
-        self.connect()
-        _run(self._conversation.send(command))
+        self._send([command] if isinstance(command, bytes | str) else command, None)
 
     def can_read(self, timeout: float | None = 0) -> bool:  # noqa: ASYNC109, RUF100
-        self.connect()
-        return bool(_run(self._conversation.wait(timeout)))
+        return _wait(self._connected(), timeout)
 
     can_read_destructive = can_read  # its name in older versions of redis-py
 
     def read_response(self, disable_decoding: bool = False, timeout: Any = None, **options: Any) -> Any:  # noqa: ASYNC109, RUF100
-        if not self._conversation.replies and not self.can_read(timeout):
+        conversation, encoder = self._conversation, self.encoder
+        if conversation is None:
+            raise ConnectionLost("the connection was closed before its reply was read")
+        if not conversation.replies and not _wait(conversation, timeout):
             return None
-        if type(reply := self._conversation.replies.popleft()) is not bytes or self.encoder.decode_responses:
-            reply = replies.Answer(reply, self.encoder).value(disable_decoding)
+        try:
+            decodes = encoder.decode_responses and not disable_decoding
+            reply = converted(conversation.replies.popleft(), encoder if decodes else None)
+            if isinstance(reply, redis.ConnectionError):
+                raise reply
+        except BaseException:
+            # The caller gives up the rest of its pipeline, whose replies must not reach the next caller.
+            if options.get("disconnect_on_error", True):
+                self.disconnect()
+            raise
+        if isinstance(reply, Exception):
+            raise reply
         handler = options.get("push_request") and getattr(self._parser, "pubsub_push_handler_func", None)
         return handler(reply) if handler else reply
+
+    def _connected(self) -> Conversation:
+        conversation = self._conversation
+        if conversation is not None and not conversation.is_closed:
+            return conversation
+        # As in redis-py, a change of an attribute such as `db` counts from the next connect() on.
+        attributes = {name: getattr(self, name, None) for name in SHARED}
+        changes = {name: value for name, value in attributes.items() if value != self._first_attributes[name]}
+        settings = self._settings.changed(changes) if changes else self._settings
+        try:
+            conversation = self._conversation = Conversation(settings, shared_dispatcher(settings))
+        except ClientError as error:
+            raise for_redis_py(error) from None
+        # A PubSub subscribes again.
+        for reference in list(self._connect_callbacks):
+            if (callback := reference()) is not None:
+                callback(self)  # type: ignore[misc, unused-ignore]
+        return conversation
+
+    def _send(self, pieces: Iterable[bytes], iteration: KeyIteration | None) -> None:
+        reader = hiredis.Reader()
+        for piece in pieces:
+            reader.feed(piece)
+        conversation = self._connected()
+        try:
+            conversation.send(list(iter(reader.gets, False)), iteration)
+        except ClientError as error:
+            raise for_redis_py(error) from None
 
 
 class ConnectionPool(redis.ConnectionPool):
@@ -87,7 +147,7 @@ class ConnectionPool(redis.ConnectionPool):
         check_class(connection_class, Connection)
         arguments.setdefault("ssl", False)
         # A wrong argument raises its error now, and not at the first command.
-        self._sample = connection_class(**arguments)
+        connection_class(**arguments)
         # Calls wait during a failover, so the limit of redis-py would soon refuse them.
         super().__init__(connection_class, max_connections or sys.maxsize, **arguments)
 
@@ -121,16 +181,6 @@ class Redis(redis.Redis):
         """
         return cls(**arguments | arguments_of_url(url))
 
-    def execute_command(self, *words: Any, **options: Any) -> Any:
-        # A connection from the pool would double the CPU time. But a tracer may have wrapped the method of redis-py.
-        usual: Any = super().execute_command
-        sample: Any = not self.connection and replies.is_original(usual) and getattr(self.connection_pool, "_sample", 0)
-        if not (found := sample and sample._conversation.shortcut(words, sample.encoder.encode)):
-            return usual(*words, **options)
-        found[0].run(found[1:])
-        parse: Any = self.parse_response
-        return parse(_Answer(found[1].outcome, sample.encoder), words[0], **options)
-
     def register_script(self, script: Any) -> Any:
         registered: Any = super().register_script(script)
         pool: Any = self.connection_pool
@@ -142,36 +192,13 @@ class Redis(redis.Redis):
         self, match: Any = None, count: int | None = None, _type: str | None = None, **options: Any
     ) -> Iterator[Any]:
         """Iterate over the keys of all shards. It misses none in a failover or resharding, but one can come twice."""
-        pool: Any = self.connection_pool
-        encoder = pool.get_encoder()
-        # After SELECT, only a connection of the pool knows the database.
-        connection: Any = self.connection or pool.get_connection()
-        client = _run(connection._conversation.connect())
-        if connection is not self.connection:
-            pool.release(connection)
-        try:
-            for key in client.scan_iter(None if match is None else encoder.encode(match), count, _type):
-                yield key if "NEVER_DECODE" in options else encoder.decode(key)
-        except ClientError as error:
-            raise replies.for_redis_py(error) from None
+        options[_ITERATION] = KeyIteration()
+        keys: Iterator[Any] = super().scan_iter(match, DEFAULT_COUNT if count is None else count, _type, **options)
+        return keys
 
 
-class _Answer(replies.Answer):
-    def read_response(self, disable_decoding: bool = False) -> Any:
-        return self.value(disable_decoding)
-
-
-def _run(steps: Steps[Any]) -> Any:
+def _wait(conversation: Conversation, timeout_s: float | None) -> bool:
     try:
-        step = next(steps)
-        while True:
-            try:
-                result = step
-            except BaseException as error:
-                step = steps.throw(error)
-            else:
-                step = steps.send(result)
-    except StopIteration as end:
-        return end.value
+        return conversation.wait(math.inf if timeout_s is None else timeout_s)
     except ClientError as error:
-        raise replies.for_redis_py(error) from None
+        raise for_redis_py(error) from None

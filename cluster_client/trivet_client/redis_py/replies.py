@@ -1,11 +1,9 @@
 """Turns replies and errors into those of redis-py."""
 
 from collections.abc import Callable, Sequence
-from types import MethodType
-from typing import Any, ClassVar
+from typing import Any, Final
 
 import redis
-from attrs import define
 from redis.connection import DefaultParser, Encoder  # type: ignore[attr-defined]
 
 from trivet_client import errors
@@ -25,6 +23,8 @@ class ConnectionLost(redis.ConnectionError, errors.ConnectionLost):
 def check_outcomes(calls: Sequence[Call]) -> None:
     """Raise if a call has got no reply. redis-py raises one error for a whole pipeline, so it must hold for all."""
     failures = [each.outcome for each in calls if isinstance(each.outcome, ClientError)]
+    if not failures:
+        return
     for failure in sorted(failures, key=lambda each: not isinstance(each, errors.ConnectionLost)):
         writes = (call.outcome for call in calls if not call.info.reads_only)
         if isinstance(failure, errors.ClusterUnavailable) and not all(type(each) is type(failure) for each in writes):
@@ -53,27 +53,11 @@ def converted(reply: Reply, encoder: Encoder | None) -> Reply:
     return for_redis_py(reply) if isinstance(reply, ClientError | ErrorReply) else reply
 
 
-def is_original(method: Any) -> bool:
-    return type(method) is MethodType and method.__func__.__globals__["__name__"].startswith("redis.")
-
-
-@define
-class Answer:
-    """One reply, in place of the connection that redis-py would read it from."""
-
-    reply: Reply
-    encoder: Encoder
-    _resp2_fallback: ClassVar = False
-
-    def value(self, disable_decoding: bool) -> Reply:
-        reply = converted(self.reply, self.encoder if self.encoder.decode_responses and not disable_decoding else None)
-        if isinstance(reply, Exception):
-            raise reply
-        return reply
-
-
 class NoRetry:
     """It reports no failure: redis-py would turn a lost reply to EXEC into a WatchError, and callers then repeat."""
 
     def call_with_retry(self, do: Callable[[], Any], *_arguments: object, **_options: object) -> Any:
         return do()
+
+
+NO_RETRY: Final = NoRetry()

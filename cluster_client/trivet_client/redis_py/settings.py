@@ -2,17 +2,21 @@
 
 import warnings
 import weakref
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Mapping
+from enum import Enum
 from functools import partial
 from typing import Any, Final
 from urllib.parse import quote, unquote, urlencode
 
 from attrs import fields_dict
+from redis import CredentialProvider
 from redis.connection import DefaultParser
 from redis.connection import parse_url as parse_url_of_redis_py
 
 from trivet_client import urls
+from trivet_client.core.sources import Source
 from trivet_client.options import NAMES_OF_REDIS_PY, Credentials, Options, as_options
+from trivet_wire.addresses import Address
 
 _OBJECTS: Final = frozenset({"tls", "credentials", "credentials_refresh_s", "address_remap", "near_cache", "on_event"})
 _PLACE: Final = frozenset({"host", "port", "path", "ssl", "further_hosts", "sentinel_group"})
@@ -24,40 +28,55 @@ _OURS: Final = frozenset(
 _IGNORED: Final = urls.IGNORED | {"driver_info": urls.IGNORED["lib_name"]}
 _REFUSED: Final = frozenset({"redis_connect_func", "command_packer", "socket_type", "cache", "cache_config"})
 # The connection classes of redis-py keep these as attributes, which libraries read.
-_SHARED: Final = frozenset({"host", "port", "db", "username", "password", "client_name", "protocol", "socket_timeout"})
+SHARED: Final = frozenset({"host", "port", "db", "username", "password", "client_name", "protocol", "socket_timeout"})
 _SETTINGS: Final["weakref.WeakValueDictionary[object, Settings]"] = weakref.WeakValueDictionary()
+# The clusters that this process has met. A later client must find the other nodes if the one in the URL is down.
+CLUSTERS: Final[dict[tuple[Address, ...], Source]] = {}
 
 
 class Settings:
     """All connections with equal arguments share one of these, and through it one client."""
 
-    # A command such as SELECT or MULTI has left a state on one of the connections.
-    is_changed = False
-
-    def __init__(self, arguments: Mapping[str, Any]) -> None:
-        self.arguments = arguments
-        # The client of each form, for as long as a connection uses it.
-        self.clients: weakref.WeakValueDictionary[type, Any] = weakref.WeakValueDictionary()
-        query = {name: getattr(value, "value", value) for name, value in arguments.items() if name not in _PLACE}
+    def __init__(self, arguments: Mapping[str, Any], is_async: bool) -> None:
+        self._arguments = arguments
+        self._is_async = is_async
+        query = {name: value for name, value in arguments.items() if name not in _PLACE}
+        query |= {name: value.value for name, value in query.items() if isinstance(value, Enum)}
         # The URL would replace the bytes of a password that are no UTF-8. This raises ValueError instead.
         query |= {name: value.decode() for name, value in query.items() if isinstance(value, bytes)}
         objects = {name: query.pop(name) for name in _OBJECTS & query.keys()}
         if (provider := query.pop("credential_provider", None)) is not None:
-            objects["credentials"] = partial(_credentials, provider)
+            objects["credentials"] = partial(
+                _async_credentials if is_async and _has_async(provider) else _credentials, provider
+            )
         split = str(query.pop("split_transactions", False)).lower()
         if split not in urls.BOOLEANS:
             raise ValueError("split_transactions must be true or false")
         self.splits_transactions = urls.BOOLEANS[split]
-        self.url = urls.parse_url(f"{_place(arguments)}?{urlencode(query)}", objects)
+        self.url = urls.parse_url(f"{_place(arguments)}?{urlencode(query)}", objects, trusts_system=True)
         self.options = as_options(self.url.options)
         self.sentinel_options = as_options(self.url.sentinel_options)
         if self.url.group == "":
             raise ValueError("the URL must name a group: redis+sentinel://host:port/group")
 
+    def changed(self, changes: Mapping[str, Any]) -> "Settings":
+        """Return the settings with other arguments, where None is the default. Raises ValueError."""
+        kept = {name: value for name, value in self._arguments.items() if name not in changes}
+        return settings_of(kept | {name: value for name, value in changes.items() if value is not None}, self._is_async)
 
-def settings_of(arguments: Mapping[str, Any]) -> Settings:
-    key = frozenset(arguments.items())
-    return _SETTINGS.get(key) or _SETTINGS.setdefault(key, Settings(arguments))
+
+def settings_of(arguments: Mapping[str, Any], is_async: bool) -> Settings:
+    # The settings keep their arguments alive, so no other object can get the id of one.
+    key = is_async, frozenset((name, _as_key(value)) for name, value in arguments.items())
+    return _SETTINGS.get(key) or _SETTINGS.setdefault(key, Settings(arguments, is_async))
+
+
+def _as_key(value: object) -> Hashable:
+    try:
+        hash(value)
+    except TypeError:
+        return id, id(value)
+    return value
 
 
 def divide(arguments: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
@@ -76,7 +95,7 @@ def divide(arguments: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]
                 ours[name] = value
         else:
             theirs[name] = value
-    return ours, theirs | {name: ours[name] for name in _SHARED & ours.keys()}
+    return ours, theirs | {name: ours[name] for name in SHARED & ours.keys()}
 
 
 def with_pool(arguments: dict[str, Any], pool_class: type, connection_class: type) -> dict[str, Any]:
@@ -121,6 +140,12 @@ def _place(arguments: Mapping[str, Any]) -> str:
     hosts = f"{f'[{host}]' if ':' in host else host}:{arguments.get('port', 6379)},{arguments.get('further_hosts', '')}"
     scheme = ("rediss" if arguments.get("ssl") or "tls" in arguments else "redis") + "+sentinel" * (group is not None)
     return f"{scheme}://{hosts.rstrip(',')}/{quote(group or '', safe='')}"
+
+
+def _has_async(provider: object) -> bool:
+    """The async method of the base class would call the blocking one in the event loop, and not in a thread."""
+    inherited = CredentialProvider.get_credentials_async
+    return getattr(type(provider), "get_credentials_async", inherited) is not inherited
 
 
 def _credentials(provider: Any) -> Credentials | Awaitable[Credentials]:

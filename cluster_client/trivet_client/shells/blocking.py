@@ -98,6 +98,11 @@ class BlockingShell(Shell):
             super().report(event)
         return result
 
+    def serve_ready(self) -> None:
+        """Serve the sockets that are ready and a tick that is due, unless a poller does that."""
+        if self._poller is None and not self.is_closed:
+            self._handle(self._poll.poll(0))
+
     def abandon(self) -> None:
         super().abandon()
         # A thread that the child process lacks may have held the lock.
@@ -167,9 +172,9 @@ class BlockingShell(Shell):
         self._poll = poll
 
     def _begin(self, job: Job) -> _Wait:
-        if self._poller is None and self.now() >= self._tick_at and not self.is_closed:
-            # Nobody has served the sockets since the last call.
-            self._handle(self._poll.poll(0))
+        if self.now() >= self._tick_at:
+            # Perhaps nobody has served the sockets since the last call.
+            self.serve_ready()
         self._start(job, False)
         return self._next_wait(job)
 

@@ -9,7 +9,7 @@ from trivet_client.callbacks import not_async, plain_function
 from trivet_client.shells.blocking import BlockingShell
 from trivet_client.shells.shell import MachineMaker
 
-__all__ = ["RunningShell", "Runtime", "checked_callback", "sleep"]
+__all__ = ["RunningShell", "Runtime", "catch_up", "checked_callback", "sleep"]
 
 RunningShell = BlockingShell
 
@@ -55,6 +55,11 @@ class Runtime:
 def sleep(seconds: float) -> None:
     """gevent and eventlet can replace `time.sleep` after the import."""
     time.sleep(seconds)
+
+
+def catch_up(shell: RunningShell) -> None:
+    """Let the shell read what has arrived, without waiting for more."""
+    shell.apply(shell.serve_ready)
 
 
 def checked_callback(name: str, function: Callable[..., object], awaits_task: bool = True) -> Callable[..., Any]:

@@ -33,7 +33,7 @@ from trivet_wire.reply_parsing import info_fields
 T = TypeVar("T")
 
 # The server's default of 10 would spend most of the time on round trips.
-_DEFAULT_COUNT: Final = 250
+DEFAULT_COUNT: Final = 250
 
 
 class Scans(Runner[V]):
@@ -41,7 +41,7 @@ class Scans(Runner[V]):
 
     def execute(self, *arguments: Argument) -> Any:
         if self._dispatcher.clustered and len(arguments) > 1 and encode_argument(arguments[0]).upper() == b"SCAN":
-            return self._decode(self._scan_shard(arguments[1], arguments[2:]))
+            return self._decode(scan_shard(self._dispatcher, arguments[1], arguments[2:]))
         return super().execute(*arguments)
 
     def scan(
@@ -68,12 +68,11 @@ class Scans(Runner[V]):
         come twice. `count` is a hint for the number of elements in one step. To follow a half-moved slot, the user
         needs the permission for CLUSTER NODES.
         """
-        scan = _ClusterScan if self._dispatcher.clustered else _Scan
-        return scan(self._dispatcher, ["SCAN"], [*_options(match, count), *option("TYPE", type)], self._decode)
+        return scan_keys(self._dispatcher, [*_options(match, count), *option("TYPE", type)], self._decode)
 
     def sscan_iter(self, key: Key, match: Key | None = None, count: int | None = None) -> Iterator[V]:
         """Iterate over the members of a set."""
-        return _Scan(self._dispatcher, ["SSCAN", key], _options(match, count), self._decode)
+        return Scan(self._dispatcher, ["SSCAN", key], _options(match, count), self._decode)
 
     def hscan_iter(self, key: Key, match: Key | None = None, count: int | None = None) -> Iterator[tuple[V, V]]:
         """Iterate over the fields of a hash, with their values."""
@@ -81,7 +80,7 @@ class Scans(Runner[V]):
         def pairs(page: list[bytes]) -> Iterable[tuple[V, V]]:
             return zip(self._decode(page[::2]), self._decode(page[1::2]), strict=True)
 
-        return _Scan(self._dispatcher, ["HSCAN", key], _options(match, count), pairs)
+        return Scan(self._dispatcher, ["HSCAN", key], _options(match, count), pairs)
 
     def zscan_iter(self, key: Key, match: Key | None = None, count: int | None = None) -> Iterator[tuple[V, float]]:
         """Iterate over the members of a sorted set, with their scores."""
@@ -89,29 +88,44 @@ class Scans(Runner[V]):
         def pairs(page: list[bytes]) -> Iterable[tuple[V, float]]:
             return zip(self._decode(page[::2]), map(float, page[1::2]), strict=True)
 
-        return _Scan(self._dispatcher, ["ZSCAN", key], _options(match, count), pairs)
+        return Scan(self._dispatcher, ["ZSCAN", key], _options(match, count), pairs)
 
-    def _scan_shard(self, cursor: Argument, options: tuple[Argument, ...]) -> list[Any]:
-        """One step of SCAN in a cluster. Our cursor combines the node's cursor with the first slot of its shard."""
-        if not encode_argument(cursor).isdigit():
-            raise ServerError("ERR invalid cursor")
-        node_cursor, least_slot = divmod(int(encode_argument(cursor)), SLOT_COUNT)
-        topology = self._dispatcher.topology()
-        slots: list[int] = sorted(slot for slot in first_slots(topology).values() if slot >= least_slot)
-        if not slots:
-            return [b"0", []]
-        call = self._dispatcher.calls.call(("SCAN", node_cursor, *options))
-        call.slot = slots[0]
-        next_cursor, keys = self._dispatcher.reply(call)
-        position = int(next_cursor) * SLOT_COUNT + slots[0] if int(next_cursor) else [*slots, 0][1]
-        return [b"%d" % position, keys]
+
+def scan_shard(dispatcher: Dispatcher, cursor: Argument, options: tuple[Argument, ...]) -> list[Any]:
+    """One step of SCAN in a cluster. Our cursor combines the node's cursor with the first slot of its shard."""
+    if not encode_argument(cursor).isdigit():
+        raise ServerError("ERR invalid cursor")
+    node_cursor, least_slot = divmod(int(encode_argument(cursor)), SLOT_COUNT)
+    topology = dispatcher.topology()
+    slots: list[int] = sorted(slot for slot in first_slots(topology).values() if slot >= least_slot)
+    if not slots:
+        return [b"0", []]
+    call = dispatcher.calls.call(("SCAN", node_cursor, *options))
+    call.slot = slots[0]
+    next_cursor, keys = dispatcher.reply(call)
+    position = int(next_cursor) * SLOT_COUNT + slots[0] if int(next_cursor) else [*slots, 0][1]
+    return [b"%d" % position, keys]
+
+
+def scan_keys(dispatcher: Dispatcher, options: list[Argument], convert: Callable[[Any], Iterable[T]]) -> "Scan[T]":
+    """Return the scan of all keys. `options` are those of SCAN, and `convert` gets each page."""
+    return (_ClusterScan if dispatcher.clustered else Scan)(dispatcher, ["SCAN"], options, convert)
+
+
+def run_id_behind(dispatcher: Dispatcher, call: Call) -> str | None:
+    """Return the ID of the process that has answered the call, or None if it cannot be found out."""
+    info = dispatcher.calls.call(("INFO", "server"))
+    info.node, info.primary_only = call.sent_to, True
+    dispatcher.run([info])
+    has_answered = info.link is call.link and isinstance(info.outcome, bytes)
+    return info_fields(info.outcome).get("run_id") if has_answered else None
 
 
 def _options(match: Key | None, count: int | None) -> list[Argument]:
-    return [*option("MATCH", match), "COUNT", _DEFAULT_COUNT if count is None else count]
+    return [*option("MATCH", match), "COUNT", DEFAULT_COUNT if count is None else count]
 
 
-class _Scan(Generic[T]):
+class Scan(Generic[T]):
     """The scan of one key, or of one server. The cursor stands between `command` and `options`."""
 
     def __init__(
@@ -126,7 +140,7 @@ class _Scan(Generic[T]):
         self._options = options
         self._convert = convert
         self._items: deque[T] = deque()
-        self._is_done = False
+        self.is_done = False
         self._cursor = 0
         # The link of the latest step, and what identifies the process behind it.
         self._link: Link | None = None
@@ -137,21 +151,21 @@ class _Scan(Generic[T]):
 
     def __next__(self) -> T:
         while not self._items:
-            if self._is_done:
+            if self.is_done:
                 raise StopIteration
-            self._items.extend(self._convert(self._step()))
+            self._items.extend(self._convert(self.next_page()))
         return self._items.popleft()
 
     def close(self) -> None:
         self._items.clear()
-        self._is_done = True
+        self.is_done = True
 
-    def _step(self) -> list[bytes]:
+    def next_page(self) -> list[bytes]:
         call = self._call(None, *self._command, self._cursor, *self._options)
         _, page = self._dispatcher.reply(call)
         if not self._advance(call):
             return []
-        self._is_done = not self._cursor
+        self.is_done = not self._cursor
         return list(page)
 
     def _advance(self, call: Call) -> bool:
@@ -159,10 +173,7 @@ class _Scan(Generic[T]):
         cursor = int(call.outcome[0])
         is_valid = True
         if call.link is not self._link and (cursor or self._cursor):
-            info = self._call(call.sent_to, "INFO", "server")
-            self._dispatcher.run([info])
-            has_answered = info.link is call.link and isinstance(info.outcome, bytes)
-            process = info_fields(info.outcome).get("run_id", call.link) if has_answered else call.link
+            process = run_id_behind(self._dispatcher, call) or call.link
             is_valid = not self._cursor or process == self._process
             self._link, self._process = call.link, process
         self._cursor = cursor if is_valid else 0
@@ -174,7 +185,7 @@ class _Scan(Generic[T]):
         return call
 
 
-class _ClusterScan(_Scan[T]):
+class _ClusterScan(Scan[T]):
     """SCAN on the nodes that the plan chooses."""
 
     def __init__(self, *arguments: Any) -> None:
@@ -186,7 +197,7 @@ class _ClusterScan(_Scan[T]):
         # The slot for which the pass has chosen its node.
         self._slot: int | None = None
 
-    def _step(self) -> list[bytes]:
+    def next_page(self) -> list[bytes]:
         deadline = monotonic() + self._dispatcher.options.retry_timeout_s
         while True:
             try:
@@ -225,7 +236,7 @@ class _ClusterScan(_Scan[T]):
             raise ClusterUnavailable(f"SCAN could not be done: {node} no longer serves the slots")
         if not self._cursor:
             self._plan.end_pass()
-            self._node, self._is_done = None, self._plan.is_done
+            self._node, self.is_done = None, self._plan.is_done
         return [key for key in keys if key_slot(key) in covered]
 
     def _start_pass(self) -> Address:

@@ -1,0 +1,115 @@
+"""Runs the commands of one connection that leave no state on it, and keeps their cursors valid.
+
+A cursor of SSCAN, HSCAN or ZSCAN is valid only in the process that made it. After a failover or the move of a slot,
+another process would accept it, and skip elements. So the cursor that redis-py gets carries a mark of that process in
+its lowest bits. If another process answers, the reply is an empty page with a cursor that starts the scan again.
+"""
+
+import zlib
+from collections.abc import Sequence
+from functools import cached_property
+from typing import Any, Final, cast
+
+from attrs import evolve
+
+from trivet_client.core.batch import Policy
+from trivet_client.core.calls import Call
+from trivet_client.core.link import Link
+from trivet_client.dispatcher import Dispatcher
+from trivet_client.redis_py.plans import Plan, Words, plan_commands
+from trivet_client.redis_py.replies import check_outcomes
+from trivet_client.redis_py.settings import Settings
+from trivet_client.scans import Scan, run_id_behind, scan_keys, scan_shard
+from trivet_wire.reply_reader import Reply
+
+_SCANS_OF_A_KEY: Final = frozenset({b"SSCAN", b"HSCAN", b"ZSCAN"})
+_MARKS: Final = 1 << 24
+
+
+class KeyIteration:
+    """The state of one scan_iter(), which accompanies each of its SCAN commands. No cursor could hold all of it."""
+
+    def __init__(self) -> None:
+        self.scan: Scan[bytes] | None = None
+
+
+class Runner:
+    """`shared` is the dispatcher of all connections with these settings. `policy` joins each batch of this one."""
+
+    def __init__(self, settings: Settings, shared: Dispatcher, policy: Policy) -> None:
+        self.settings = settings
+        self.dispatcher = shared.with_policy(policy)
+        self._shared = shared
+        self._latest_mark: tuple[Link | None, int] = None, 1
+
+    @cached_property
+    def on_primaries(self) -> Dispatcher:
+        """The dispatcher whose reads are never old, as WATCH needs them."""
+        options = evolve(self.dispatcher.options, read_from_replicas=False, near_cache=None)
+        return self.dispatcher.with_options(options)
+
+    async def run(self, commands: Sequence[Words], dispatcher: Dispatcher) -> list[Reply]:
+        """Run the commands as one pipeline, and return a reply for each. Raises ClientError if one has got none."""
+        plans = await self.plan(commands, dispatcher)
+        if calls := [call for plan in plans for call in plan.calls]:
+            await dispatcher.run(calls)
+            check_outcomes(calls)
+        return await self.replies(commands, plans)
+
+    async def plan(self, commands: Sequence[Words], dispatcher: Dispatcher) -> list[Plan]:
+        commands = [_without_mark(words) if words[0].upper() in _SCANS_OF_A_KEY else words for words in commands]
+        steps = plan_commands(cast(Any, dispatcher), commands, self.settings.splits_transactions)
+        result = None
+        while True:
+            try:
+                step = steps.send(result)
+            except StopIteration as end:
+                plans: list[Plan] = end.value
+                return plans
+            result = await step
+
+    async def replies(self, commands: Sequence[Words], plans: Sequence[Plan]) -> list[Reply]:
+        """Return the replies of plans that have run."""
+        replies = []
+        for words, plan in zip(commands, plans, strict=True):
+            reply = plan.reply()
+            if type(reply) is list and words[0].upper() in _SCANS_OF_A_KEY:
+                reply = await self._with_mark(words[2], reply, plan.calls[0])
+            replies.append(reply)
+        return replies
+
+    async def scan(self, words: Words, iteration: KeyIteration | None) -> Reply:
+        """Return the reply to SCAN. With an `iteration`, the cursor only tells whether more pages follow."""
+        if iteration is not None:
+            # The iteration can outlive this connection.
+            scan = iteration.scan = iteration.scan or scan_keys(self._shared, [*words[2:]], list)
+            page = await scan.next_page()
+            return [b"0" if scan.is_done else b"1", page]
+        if self.dispatcher.clustered and len(words) > 1:
+            return await scan_shard(self.dispatcher, words[1], tuple(words[2:]))
+        return (await self.run([words], self.dispatcher))[0]
+
+    async def _with_mark(self, given: bytes, reply: list[Reply], call: Call) -> Reply:
+        next_cursor, page = int(reply[0]), reply[1]
+        cursor, given_mark = divmod(int(given), _MARKS) if given.isdigit() else (0, 0)
+        if not cursor and not next_cursor:
+            return reply
+        mark = await self._mark_of(call)
+        if cursor and mark != given_mark:
+            return [b"%d" % mark, []]
+        return [b"%d" % (next_cursor * _MARKS + mark if next_cursor else 0), page]
+
+    async def _mark_of(self, call: Call) -> int:
+        """Return a number above 0 for the process that has answered, or for its address if the server refuses INFO."""
+        link, mark = self._latest_mark
+        if call.link is not link:
+            process = await run_id_behind(self.dispatcher, call) or str(call.sent_to)
+            mark = zlib.crc32(process.encode()) % (_MARKS - 1) + 1
+            self._latest_mark = call.link, mark
+        return mark
+
+
+def _without_mark(words: Words) -> Words:
+    if len(words) < 3 or not words[2].isdigit():
+        return words
+    return [*words[:2], b"%d" % (int(words[2]) // _MARKS), *words[3:]]
