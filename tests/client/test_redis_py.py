@@ -1,9 +1,12 @@
 """redis-py's classes on our client. Each test runs with the blocking classes, and with those for asyncio."""
 
 import asyncio
+import contextlib
+import dataclasses
 import inspect
 import os
 import pickle
+import ssl
 import subprocess
 import sys
 import threading
@@ -16,6 +19,9 @@ from redis.backoff import NoBackoff
 from redis.connection import parse_url
 from redis.retry import Retry
 
+from tests.support.certificates import Certificates
+from tests.support.processes import HOST, free_port, wait_until
+from tests.support.servers import running_servers
 from tests.support.tools import install_apart
 from trivet_client import ClusterUnavailable, ConnectionLost, redis_py
 from trivet_client.redis_py import asyncio as async_redis_py
@@ -85,6 +91,10 @@ def url(request):
     return {"cluster": one_node, "sentinels": of_sentinels}.get(request.param, lambda _: group.url)(group)
 
 
+def pool_of(client):
+    return getattr(client, "target", client).connection_pool
+
+
 def next_message(pubsub):
     message = pubsub.get_message(timeout=DEADLINE_S)
     return message["type"], message["channel"], message["data"]
@@ -150,7 +160,30 @@ class AsyncProvider(redis.CredentialProvider):
         return "ada", "secret"
 
 
-@pytest.mark.parametrize("provider", [BlockingProvider, AsyncProvider])
+@dataclasses.dataclass
+class UnhashableProvider(redis.CredentialProvider):
+    value: str = "secret"
+
+    def get_credentials(self):
+        return "ada", self.value
+
+
+class ProviderOfBothForms(redis.CredentialProvider):
+    def get_credentials(self):
+        return "blocking", "secret"
+
+    async def get_credentials_async(self):
+        return "asyncio", "secret"
+
+
+def test_each_form_calls_its_own_method_of_a_provider(connect, trivet_server, request):
+    for user in ("blocking", "asyncio"):
+        assert connect(trivet_server.url).execute_command("ACL SETUSER", user, "on", ">secret", "+@all")
+    r = connect(trivet_server.url, credential_provider=ProviderOfBothForms())
+    assert r.acl_whoami() == request.node.callspec.params["connect"]
+
+
+@pytest.mark.parametrize("provider", [BlockingProvider, AsyncProvider, UnhashableProvider])
 def test_a_credential_provider_needs_only_one_of_its_methods(connect, trivet_server, provider):
     assert connect(trivet_server.url).execute_command("ACL SETUSER", "ada", "on", ">secret", "+@all")
     assert connect(trivet_server.url, credential_provider=provider()).acl_whoami() == "ada"
@@ -295,6 +328,16 @@ def test_a_tracer_sees_each_command(connect, trivet_server, monkeypatch):
         base, "execute_command", lambda *words, **more: seen.append(words[1:]) or original(*words, **more)
     )
     assert (r.incr("a"), seen) == (2, [("INCRBY", "a", 1)])
+    assert (list(r.scan_iter()), seen[1][0]) == ([b"a"], "SCAN")
+
+
+def test_a_command_takes_a_connection_of_the_pool(connect, trivet_server, monkeypatch):
+    r, seen = connect(trivet_server.url), []
+    assert r.incr("a") == 1
+    pool = pool_of(r)
+    original = pool.release
+    monkeypatch.setattr(pool, "release", lambda connection: seen.append(connection) or original(connection))
+    assert (r.incr("a"), len(seen)) == (2, 1)
 
 
 def test_commands_that_change_the_connection(connect, trivet_server):
@@ -352,9 +395,10 @@ def test_a_child_process_and_a_pool_of_redis_py(trivet_cluster):
 
 @pytest.mark.release
 @pytest.mark.whole_path
-def test_the_oldest_redis_py():
-    path = os.pathsep.join([str(install_apart("redis==6.2.0")), os.environ.get("PYTHONPATH", "")])
-    code = "import sys, pytest, redis; assert redis.VERSION == (6, 2, 0); sys.exit(pytest.main(sys.argv[1:]))"
+@pytest.mark.parametrize("version", ["6.2.0", "8.1.0"])
+def test_an_older_redis_py(version):
+    path = os.pathsep.join([str(install_apart(f"redis=={version}")), os.environ.get("PYTHONPATH", "")])
+    code = f"import sys, pytest, redis; assert redis.__version__ == {version!r}; sys.exit(pytest.main(sys.argv[1:]))"
     command = [sys.executable, "-c", code, "-q", "--up-to", "long", __file__]
     done = subprocess.run(command, env=os.environ | {"PYTHONPATH": path}, capture_output=True, text=True, check=False)
     assert (done.returncode, " passed" in done.stdout) == (0, True), done.stdout + done.stderr
@@ -397,3 +441,144 @@ def test_a_split_transaction_is_not_called_discarded_if_a_part_has_run(trivet_cl
     pipeline.execute_command("INCRBY", "b")
     count, error = pipeline.execute(raise_on_error=False)
     assert (count, type(error), "other parts have run" in str(error)) == (1, redis.ResponseError, True)
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.parametrize("cause", ["value", "callback"])
+def test_an_error_in_a_pipeline_leaves_no_reply_behind(connect, trivet_server, protocol, cause):
+    r = connect(trivet_server.url, protocol=protocol, decode_responses=True)
+    assert r.mset({"bad": b"\xff", "alice": "of Alice", "bob": "of Bob"})
+    r.set_response_callback("STRLEN", lambda _reply: int("no number"))
+    pipe = r.pipeline(transaction=False)
+    pipe.get("bad") if cause == "value" else pipe.strlen("bad")
+    with pytest.raises(ValueError, match=r"decode|no number"):
+        pipe.get("alice").execute()
+    assert r.pipeline(transaction=False).get("bob").execute() == ["of Bob"]
+
+
+def test_an_undecodable_value_drops_the_unread_replies_of_a_connection(trivet_server):
+    connection = redis_py.ConnectionPool.from_url(trivet_server.url, decode_responses=True).get_connection()
+    connection.send_packed_command(connection.pack_commands([("ECHO", b"\xff"), ("ECHO", "earlier")]))
+    with pytest.raises(UnicodeDecodeError):
+        connection.read_response()
+    connection.send_command("ECHO", "later")
+    assert connection.read_response() == "later"
+    connection.disconnect()
+
+
+def test_an_undecodable_value_ends_no_watch(connect, trivet_server):
+    r = connect(trivet_server.url, decode_responses=True)
+    assert r.set("a", b"\xff")
+    pipe = r.pipeline()
+    pipe.watch("a")
+    with pytest.raises(UnicodeDecodeError):
+        pipe.get("a")
+    assert r.set("a", "changed")
+    pipe.multi()
+    with pytest.raises(redis.WatchError):
+        pipe.set("a", "stale").execute()
+
+
+def test_changed_arguments_of_a_pool_count_for_all_commands(connect, trivet_server):
+    first, second = connect(trivet_server.url), connect(trivet_server.url)
+    assert first.set("a", "in 0")
+    pool_of(second).connection_kwargs.update(db=1, decode_responses=True)
+    assert second.set("a", "in 1")
+    assert (first.get("a"), second.get("a"), second.pipeline().get("a").execute()) == (b"in 0", "in 1", ["in 1"])
+
+
+def test_a_changed_attribute_of_a_connection_counts_when_it_connects(trivet_server):
+    with redis_py.Redis.from_url(trivet_server.url, single_connection_client=True) as r:
+        assert r.set("a", "in 0")
+        r.connection.db = 1
+        r.connection.disconnect()
+        assert r.get("a") is None
+
+
+@pytest.mark.parametrize("command", ["sscan", "hscan", "zscan"])
+@pytest.mark.parametrize("event", ["move_slot", "failover"])
+def test_the_scan_of_a_key_misses_nothing_on_another_node(trivet_cluster, command, event):
+    members = dict.fromkeys((b"member%d" % number for number in range(3000)), 1)
+    # The iterators of redis-py itself need only our pool.
+    pool = redis_py.ConnectionPool.from_url(trivet_cluster.url)
+    r = redis.Redis(connection_pool=pool)
+    fill = {"sscan": lambda: r.sadd("a", *members), "hscan": lambda: r.hset("a", mapping=members)}
+    assert fill.get(command, lambda: r.zadd("a", members))() == len(members)
+    elements = getattr(r, f"{command}_iter")("a", count=100)
+    found = [next(elements) for _ in range(1500)]
+    getattr(trivet_cluster, event)("a")
+    found += elements
+    assert {each if command == "sscan" else each[0] for each in found} == members.keys()
+    pool.disconnect()
+
+
+def test_a_cursor_works_in_pipelines_and_other_clients(connect, url):
+    r, other = connect(url), connect(url, client_name="other")
+    members = {b"member%d" % number for number in range(1000)}
+    assert r.sadd("a", *members) == len(members)
+    cursor, found = r.sscan("a", count=50)
+    while cursor:
+        client = other if len(found) % 3 else r
+        ((cursor, page),) = client.pipeline(transaction=len(found) // 50 % 2).sscan("a", cursor, count=50).execute()
+        found += page
+        assert len(found) <= len(members)
+    assert set(found) == members
+
+
+@pytest.mark.parametrize("in_pipeline", [False, True])
+def test_close_ends_a_blocking_command(connect, trivet_server, in_pipeline):
+    r, other = connect(trivet_server.url), connect(trivet_server.url)
+    assert other.ping()
+    pop = r.pipeline(transaction=False).blpop("jobs", 10).execute if in_pipeline else lambda: r.blpop("jobs", 10)
+    with ThreadPoolExecutor(1) as pool:
+        popping = pool.submit(pop)
+        wait_until(lambda: other.info("clients")["blocked_clients"] == 1, DEADLINE_S, "BLPOP waits")
+        r.aclose() if isinstance(r, Awaited) else r.close()
+        with pytest.raises(redis.ConnectionError):
+            popping.result()
+    wait_until(lambda: other.info("clients")["blocked_clients"] == 0, DEADLINE_S, "BLPOP has ended")
+    assert (other.rpush("jobs", "next"), other.llen("jobs"), r.lpop("jobs")) == (1, 1, b"next")
+
+
+def test_get_message_without_a_timeout_finds_a_message(connect, url):
+    r = connect(url)
+    pubsub = r.pubsub(ignore_subscribe_messages=True)
+    pubsub.subscribe("a")
+    assert (pubsub.get_message(), pubsub.get_message()) == (None, None)
+    r.publish("a", "x")
+    wait_until(pubsub.get_message, DEADLINE_S, "the message has arrived")
+
+
+def test_a_subscriber_that_only_polls_follows_a_failover(connect, trivet_sentinels):
+    r = connect(of_sentinels(trivet_sentinels), client_name="publisher")
+    pubsub = connect(of_sentinels(trivet_sentinels)).pubsub(ignore_subscribe_messages=True)
+    pubsub.subscribe("a")
+    with trivet_sentinels.primary_killed():
+        assert r.set("a", 1)
+        wait_until(lambda: r.publish("a", "x") >= 0 and pubsub.get_message(), DEADLINE_S, "a message has arrived")
+
+
+@contextlib.contextmanager
+def server_with_tls(directory):
+    port, files = free_port(), Certificates(directory)
+    with running_servers(directory, "trivet", options=files.options(port)):
+        yield f"rediss://{HOST}:{port}?ssl_certfile={files.certificate}&ssl_keyfile={files.key}", files.authority
+
+
+@pytest.mark.unix("a server with TLS")
+def test_the_authorities_for_tls_are_those_of_redis_py(connect, tmp_path, monkeypatch):
+    (tmp_path / "other").mkdir()
+    unrelated = str(Certificates(tmp_path / "other").authority)
+    with server_with_tls(tmp_path) as (address, authority):
+        for refusing in ({"ssl_ca_certs": unrelated}, {"ssl_cert_reqs": True}):
+            with pytest.raises(redis.ConnectionError, match="certificate"):
+                connect(address, retry_timeout_s=0, **refusing).ping()
+        assert connect(address, ssl_cert_reqs=False).ping()
+        monkeypatch.setenv(ssl.get_default_verify_paths().openssl_cafile_env, str(authority))
+        assert connect(address, ssl_ca_certs=unrelated).ping()
+
+
+def test_a_redis_py_that_is_too_old_is_named():
+    code = "import redis; redis.VERSION, redis.__version__ = (4, 6, 0), '4.6.0'; import trivet_client.redis_py.asyncio"
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
+    assert "ImportError: trivet_client.redis_py needs redis-py 6.2 or newer, but 4.6.0 is installed" in done.stderr

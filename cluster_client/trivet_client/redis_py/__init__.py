@@ -86,7 +86,7 @@ class Connection(redis.Connection):
 
     def read_response(self, disable_decoding: bool = False, timeout: Any = None, **options: Any) -> Any:  # noqa: ASYNC109, RUF100
         conversation, encoder = self._conversation, self.encoder
-        if conversation is None:
+        if conversation is None or (conversation.is_closed and not conversation.replies):
             raise ConnectionLost("the connection was closed before its reply was read")
         if not conversation.replies and not _wait(conversation, timeout):
             return None
@@ -98,7 +98,7 @@ class Connection(redis.Connection):
         except BaseException:
             # The caller gives up the rest of its pipeline, whose replies must not reach the next caller.
             if options.get("disconnect_on_error", True):
-                self.disconnect()
+                conversation.abandon_replies()
             raise
         if isinstance(reply, Exception):
             raise reply

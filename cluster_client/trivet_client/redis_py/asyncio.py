@@ -85,7 +85,7 @@ class Connection(redis.asyncio.Connection):
 
     async def read_response(self, disable_decoding: bool = False, timeout: Any = None, **options: Any) -> Any:  # noqa: ASYNC109, RUF100
         conversation, encoder = self._conversation, self.encoder
-        if conversation is None:
+        if conversation is None or (conversation.is_closed and not conversation.replies):
             raise ConnectionLost("the connection was closed before its reply was read")
         if not conversation.replies and not await _wait(conversation, timeout):
             return None
@@ -97,7 +97,7 @@ class Connection(redis.asyncio.Connection):
         except BaseException:
             # The caller gives up the rest of its pipeline, whose replies must not reach the next caller.
             if options.get("disconnect_on_error", True):
-                await self.disconnect()
+                conversation.abandon_replies()
             raise
         if isinstance(reply, Exception):
             raise reply

@@ -50,6 +50,12 @@ class Conversation:
         if self.subscriptions is not None:
             self.subscriptions.close()
 
+    def abandon_replies(self) -> None:
+        """Close, as redis-py does if it cannot read a reply. But keep a watch, or the next EXEC would run unguarded."""
+        self.replies.clear()
+        if self._watched is None:
+            self.close()
+
     def send(self, commands: Sequence[Words], iteration: KeyIteration | None = None) -> None:
         """Run the commands, and keep their replies for the reader. Raises ClientError, and then keeps no reply."""
         try:

@@ -28,6 +28,7 @@ from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.outages import bench_outages, glide_client
 from trivet_deploy.servers.launcher.certificates import client_context
 from trivet_deploy.testing.cluster import LocalCluster
+from trivet_deploy.testing.standalone import LocalServer
 
 _VALUE: Final = b"v" * 32
 _CALLERS: Final = 100
@@ -155,6 +156,9 @@ def bench_clients(rounds: int, only: str, quick: bool, console: Console, peers: 
     if recipes:
         figures["recipe_us"] = measure_recipes(recipes, rounds * (100 if quick else 400))
         console.print(recipes_table(figures["recipe_us"]))
+    if uses := [name for name in USES if only in f"classes {name}" and find_spec("redis")]:
+        figures["classes_cpu_us"] = measure_classes(uses, rounds * (4 if quick else 20))
+        console.print(_classes_table(figures["classes_cpu_us"]))
     if only in "crowd":
         figures["crowd_ms"] = crowd_ms = measure_crowd(rounds * (1 if quick else 5))
         times = ", ".join(f"{ms:.0f} ms with {name}" for name, ms in crowd_ms.items())
@@ -207,6 +211,96 @@ async def _growth_in_blocks(address: Address, calls: int) -> int:
     async with ClusterClient([address]) as client:
         before = await blocks_after(10_000)
         return await blocks_after(calls) - before
+
+
+# The CPU time of our blocking classes for redis-py, beside that of redis-py, on one server.
+
+# Each use gets a function that makes a client, and returns one operation.
+Use = Callable[[Callable[..., Any]], Callable[[], object]]
+
+
+def _three_commands(connect: Callable[..., Any]) -> Callable[[], object]:
+    client = connect()
+    return lambda: client.pipeline().incr("count").set("key", _VALUE).get("key").execute()
+
+
+def _with_watch(connect: Callable[..., Any]) -> Callable[[], object]:
+    def change(pipeline: Any) -> None:
+        pipeline.get("key")
+        pipeline.multi()
+        pipeline.set("key", _VALUE)
+
+    return partial(connect().transaction, change, "key")
+
+
+def _empty_get_message(connect: Callable[..., Any]) -> Callable[[], object]:
+    client = connect()
+    pubsub = client.pubsub()
+    pubsub.subscribe("quiet")
+    pubsub.get_message(timeout=None)
+    # The pool closes with its client, so the operation must keep that.
+    return lambda: (client, pubsub.get_message())
+
+
+def _new_client(connect: Callable[..., Any]) -> Callable[[], object]:
+    def request() -> None:
+        # No other use has this database, so that each client must connect.
+        with connect(db=1) as client:
+            client.get("key")
+
+    return request
+
+
+USES: Final[dict[str, Use]] = {
+    "GET": lambda connect: partial(connect().get, "key"),
+    "a registered script": lambda connect: partial(connect().register_script("return ARGV[1]"), ["key"], [_VALUE]),
+    "a transaction of three commands": _three_commands,
+    "a transaction with WATCH": _with_watch,
+    "an empty get_message": _empty_get_message,
+    "a new client for each request": _new_client,
+}
+_CLASSES: Final = {"trivet": "trivet_client.redis_py", "redis-py": "redis"}
+
+
+def measure_classes(uses: list[str], turns: int) -> dict[str, dict[str, float]]:
+    """Return the median CPU microseconds of an operation, by use and library. The libraries take short turns."""
+    medians = {}
+    server = LocalServer()
+    server.uses_links = False
+    with server:
+        for use in uses:
+            operations = [
+                (
+                    library,
+                    USES[use](
+                        partial(importlib.import_module(module).Redis, server.nodes[0].host, server.nodes[0].port)
+                    ),
+                )
+                for library, module in _CLASSES.items()
+            ]
+            samples: dict[str, list[float]] = {library: [] for library in _CLASSES}
+            for turn in range(turns):
+                for library, operation in reversed(operations) if turn % 2 else operations:
+                    samples[library].append(_cpu_us(operation))
+            medians[use] = {library: statistics.median(row) for library, row in samples.items()}
+    return medians
+
+
+def _cpu_us(operation: Callable[[], object]) -> float:
+    operation()
+    started_s = time.process_time()
+    for _ in range(_CALLS_PER_TURN):
+        operation()
+    return (time.process_time() - started_s) * 1e6 / _CALLS_PER_TURN
+
+
+def _classes_table(medians: dict[str, dict[str, float]]) -> Table:
+    table = Table("classes for redis-py", title="CPU us of one blocking operation on one server, medians", box=None)
+    for column in (*_CLASSES, "ratio"):
+        table.add_column(column, justify="right")
+    for use, row in medians.items():
+        table.add_row(use, *(f"{row[library]:.1f}" for library in _CLASSES), f"{row['trivet'] / row['redis-py']:.2f}")
+    return table
 
 
 # The time of a lock and of a rate limit's hit, beside redis-py's Lock and the library `limits`.
