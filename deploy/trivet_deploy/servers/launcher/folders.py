@@ -1,5 +1,6 @@
 """The folder of each server in a cluster's folder, and its configuration file."""
 
+import contextlib
 import os
 import secrets
 from collections.abc import Callable
@@ -48,7 +49,7 @@ def write_configuration(folder: Path, server: ServerPlan, plan: ClusterPlan) -> 
     path = config_path(folder, server)
     # This keeps other users from data and logs, also where they can enter the cluster's folder.
     path.parent.mkdir(mode=0o700, exist_ok=True)
-    if path.parent.stat().st_uid == os.getuid():
+    with contextlib.suppress(PermissionError):
         path.parent.chmod(0o700)
     if path.exists():
         directory = str(data_directory(folder, server))
