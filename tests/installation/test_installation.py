@@ -161,6 +161,14 @@ def test_the_archives_have_all_files_of_the_packages(source, built):
         assert {name.partition("/")[2] for name in files if not name.endswith(".c")} - set(wheel.namelist()) == set()
 
 
+def test_the_wheel_of_the_client_builds_from_its_sdist(folder, source):
+    run(folder, sys.executable, "-m", "build", "--outdir", folder, source / "cluster_client")
+    with zipfile.ZipFile(next(folder.glob("*.whl"))) as wheel:
+        names = set(wheel.namelist())
+    assert {"trivet_client/py.typed", "trivet_wire/addresses.py"} <= names
+    assert any(name.endswith("/LICENSE") for name in names)
+
+
 def use_client(folder):
     with LocalCluster(replicas=0, sentinels=0, down_after_ms=20_000) as cluster:
         return run(folder, "venv/bin/python", "-c", USE_CLIENT, cluster.url).splitlines()
