@@ -6,7 +6,11 @@ as in Django's own Redis backend. Keys and values are stored as by that backend,
 and keep its sessions.
 """
 
+import re
+import string
 from collections.abc import Iterable, Mapping
+from itertools import islice
+from os.path import commonprefix
 from typing import Any, ClassVar, Final
 
 from asgiref.sync import sync_to_async
@@ -27,6 +31,9 @@ if redis.call('EXISTS', KEYS[1]) == 0 then return false end
 redis.call('INCRBY', KEYS[1], ARGV[1])
 return redis.call('GET', KEYS[1])
 """
+
+# clear() finds the place of the version in a key by these digits.
+_SOME_VERSION: Final = "907856341209"
 
 # Django makes a backend for each thread or request. Those with equal settings share a client.
 _clients: Final[list[tuple[object, BaseClient[bytes]]]] = []
@@ -110,9 +117,29 @@ class Cache(BaseCache):  # type: ignore[misc]
         self.client.delete_nonatomic(*(self.make_and_validate_key(key, version) for key in keys))
 
     def clear(self) -> bool:
-        """Delete all keys of the database, also those that Django has not written."""
-        self.client.flushdb()
+        """Delete the keys of this cache, in its own version and in all versions that are numbers.
+
+        Raises ImproperlyConfigured if a KEY_FUNCTION gives the keys neither a common start nor a common end.
+        """
+        start, end = self._frame(self.version)
+        other_start, other_end = self._frame(_SOME_VERSION if isinstance(self.version, str) else int(_SOME_VERSION))
+        in_any_version = f"{re.escape(other_start)}.*{re.escape(other_end)}".replace(_SOME_VERSION, r"-?\d+")
+        own = re.compile(f"{re.escape(start)}.*{re.escape(end)}|{in_any_version}".encode(), re.DOTALL)
+        fixed_start = _common_start([start, other_start.partition(_SOME_VERSION)[0]])
+        names = filter(own.fullmatch, self.client.scan_iter(re.sub(r"[][*?\\]", r"\\\g<0>", fixed_start) + "*", 1000))
+        while some := list(islice(names, 1000)):
+            self.client.unlink(*some)
         return True
+
+    def _frame(self, version: object) -> tuple[str, str]:
+        """Return how all keys of a version start and end. Samples show that also for a function that hashes them."""
+        names = [str(self.make_key(sample, version)) for sample in string.ascii_letters]
+        start, end = _common_start(names), _common_start([name[::-1] for name in names])[::-1]
+        if not start and not end:
+            raise ImproperlyConfigured(
+                "clear() cannot tell the keys of this cache from others: let KEY_FUNCTION start each with a fixed text"
+            )
+        return start, end
 
     # The base class would do these with one call for each key, and increment by a GET and a SET.
 
@@ -138,6 +165,10 @@ class ClusterCache(Cache):
     """The cache on a cluster. The URL names some of its nodes: `redis://one:7000,two:7000`."""
 
     _client_class = ClusterClient
+
+
+def _common_start(texts: list[str]) -> str:
+    return commonprefix(texts)  # noqa: RUF071 (they are no paths)
 
 
 def _shared_client(

@@ -1,6 +1,7 @@
 """The cache backends for Django. tests/manual/test_frameworks.py runs one in a web server, through a failover."""
 
 import asyncio
+import hashlib
 import json
 import ssl
 from concurrent.futures import ThreadPoolExecutor
@@ -44,6 +45,41 @@ def test_values_of_any_slots_keep_their_types(cache):
     assert list(cache.get_many(VALUES)) == ["truth", "none", "list"]
     assert cache.clear() and cache.get_many(VALUES) == {}
     assert (cache.set_many({}), cache.get_many([]), cache.delete_many([])) == ([], {}, None)
+
+
+def digest(key):
+    return hashlib.sha256(key.encode()).hexdigest()
+
+
+@pytest.mark.parametrize(
+    "params",
+    [
+        {},
+        {"KEY_PREFIX": "shop"},
+        {"KEY_PREFIX": "queue"},
+        {"KEY_PREFIX": "sh*"},
+        {"KEY_PREFIX": "[s]h?p\\ü"},
+        {"KEY_PREFIX": "shop", "VERSION": "v1.2"},
+        {"KEY_PREFIX": "shop", "KEY_FUNCTION": lambda key, prefix, version: f"{prefix}/{version}/{digest(key)}"},
+        {"KEY_PREFIX": "shop", "KEY_FUNCTION": lambda key, prefix, version: f"{key}@{prefix}.{version}"},
+    ],
+)
+def test_clear_deletes_only_the_keys_of_its_cache(cluster, params):
+    cache = ClusterCache(url_of(*cluster.startup_nodes), params)
+    others = {b"queue:{mails}", b"shop", b"shop:eu:1:a", b"shops:1:a", b"other:1:a", b":job", b"a@shops.1", b"\xff"}
+    cache.client.mset_nonatomic(dict.fromkeys(others, 1))
+    cache.set_many({f"key{number}": 1 for number in range(1100)})
+    cache.set("ü", 1, version=27)
+    assert cache.clear()
+    assert set(cache.client.keys()) == others
+
+
+def test_clear_refuses_keys_that_it_cannot_recognize(server):
+    cache = Cache(url_of(server.address), {"KEY_FUNCTION": lambda key, prefix, version: digest(key)})
+    cache.set("a", 1)
+    with pytest.raises(ImproperlyConfigured, match="KEY_FUNCTION"):
+        cache.clear()
+    assert cache.get("a") == 1
 
 
 def test_timeouts(cache):
