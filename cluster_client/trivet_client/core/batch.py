@@ -4,6 +4,8 @@ Calls run in rounds. `placement` chooses their links, and the batch's `Flight` s
 have ended, the flight and `order` have decided which calls stay open. The next round follows at once after a
 redirection. Otherwise the batch waits in the queues of `shards`, as it does with calls for a shard that is not well.
 
+A pipeline for several shards can have `stages`. The rounds of one stage end before those of the next begin.
+
 Each further feature is a `Policy` that the batch is given: the near cache, `fail_fast`, WATCH and health checks.
 """
 
@@ -11,7 +13,7 @@ import math
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from trivet_client.core import order, placement
+from trivet_client.core import order, placement, stages
 from trivet_client.core.calls import Call, Decision
 from trivet_client.core.deadline import Deadline
 from trivet_client.core.flight import Flight, handle_failure
@@ -65,11 +67,12 @@ class Batch(Job):
     # The calls use only this holder's link.
     pin: placement.Pin | None = None
     _earlier_writes: Sequence[AbandonedWrite] = ()
+    _stages: stages.Stages | None = None
 
     def __init__(
         self, calls: Sequence[Call], options: Options, policies: Sequence[Policy] = (), is_patient: bool = False
     ) -> None:
-        # `open` has the calls without an outcome.
+        # `open` has the calls without an outcome, except those of later stages.
         self.calls = self.open = calls
         self.options = options
         self._policies = policies
@@ -218,6 +221,8 @@ class Batch(Job):
         self._send_round()
 
     def _send_round(self) -> None:
+        if len(self.open) > 1 and not self.rounds and self._stages is None:
+            self._divide_into_stages()
         if self._earlier_writes and any(write.is_pending for write in self._earlier_writes):
             for call in self.open:
                 retry_later(call, "an earlier write to its key has no reply yet")
@@ -238,8 +243,23 @@ class Batch(Job):
             self._decide(flight.tried)
         if flight.needs_decisions and self.open:
             self._plan_round()
+        elif self._stages is not None and (ready := self._stages.advance()):
+            self._start_stage(ready)
         else:
             self.finish()
+
+    def _divide_into_stages(self) -> None:
+        if len(self.machine.router.fetched.shards) > 1 and stages.are_needed(self.open):
+            self._stages = stages.Stages(self.open)
+            self.flight.tried = self.open = self._stages.advance()
+
+    def _start_stage(self, calls: Sequence[Call]) -> None:
+        self.open = calls
+        self.deadline.end_round()
+        self.deadline.next_lap(self.machine.host.now())
+        # The first round of a stage is no retry.
+        self.rounds -= 1
+        self._start_round()
 
     def _decide(self, tried: Sequence[Call]) -> None:
         order.decide(tried, self.options.retry_lost)
@@ -291,5 +311,7 @@ class Batch(Job):
                 if shard is not None and shard.cause != call.last_cause:
                     call.last_cause = f"{shard.cause}, before: {call.last_cause}"
                 order.give_up(call, f"could not be done {limit}")
+        if self._stages is not None:
+            self._stages.give_up(f"could not be done {limit}")
         self._stop_waiting()
         self.finish()

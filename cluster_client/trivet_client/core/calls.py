@@ -239,6 +239,8 @@ class WaitCall(Call):
 
 # Errors after which the command has not run, and can run later or on another node.
 RETRY_CODES: Final = frozenset({"CLUSTERDOWN", "TRYAGAIN", "LOADING", "MASTERDOWN", "READONLY", "UNBLOCKED"})
+# These say that this attempt has not run. They say nothing about an earlier attempt whose reply was lost.
+REFUSAL_CODES: Final = frozenset({"OOM", "BUSY", "MISCONF", "NOREPLICAS", "NOPERM", "NOAUTH", "NOSCRIPT", "EXECABORT"})
 
 
 class CallMaker:

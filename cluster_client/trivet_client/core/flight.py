@@ -16,7 +16,7 @@ from typing import Final
 from trivet_client.arguments import pack_command
 from trivet_client.core import order, placement, sessions
 from trivet_client.core.bookmarks import ask_for_busy_notices, ask_for_commands, ask_for_watch
-from trivet_client.core.calls import Call, Decision, WaitCall
+from trivet_client.core.calls import REFUSAL_CODES, Call, Decision, WaitCall
 from trivet_client.core.deadline import Deadline
 from trivet_client.core.group_commit import ConfirmedExchange, closing_wait
 from trivet_client.core.link import Exchange, Link
@@ -34,8 +34,6 @@ from trivet_wire.units import MS_PER_S
 _ASKING: Final = pack_command(("ASKING",))
 _CALLS_PER_PART: Final = 500
 _RETURN: Final = Decision.RETURN
-# These say that this attempt has not run. They say nothing about an earlier attempt whose reply was lost.
-_REFUSAL_CODES: Final = frozenset({"OOM", "BUSY", "MISCONF", "NOREPLICAS", "NOPERM", "NOAUTH", "NOSCRIPT", "EXECABORT"})
 _BREAKS_MAX: Final = 5
 
 
@@ -355,7 +353,7 @@ def handle_error(flight: Flight, link: Link, call: Call, error: ErrorReply) -> N
         # The link's token has expired. A new link fetches another one.
         machine.nodes.retire(link)
         call.decision = retry_later(call, f"{link.address} answered {str(error)!r}")
-    elif error.code in _REFUSAL_CODES:
+    elif error.code in REFUSAL_CODES:
         _reject(call, server_error(error))
     elif error.code in ("MOVED", "ASK") and not machine.clustered and call.node is None:
         advice = "the command has not run, because this server is a node of a cluster: use ClusterClient"

@@ -10,6 +10,7 @@ P2. The calls of a round that go to one node take one link. A call whose key has
     for a later round, and a replica gets no read in a slot that the batch writes.
 P3. If a call must wait for its shard, so do all of the batch's calls for that shard.
 P4. No retry overtakes a later call (`order`).
+P5. Across keys, a push or a message waits for the earlier writes of its pipeline (`stages`).
 
 link          for
 pinned        the calls of a watch

@@ -1,8 +1,8 @@
 # Generated from trivet_client/pipeline.py by generate.py. Do not edit.
 """Pipelines: queue commands, send them to all nodes at the same time, and return the replies in order.
 
-The commands on one key take effect in the order of the pipeline (`core/order.py`). Other clients' commands can run in
-between, unless the pipeline is a transaction.
+The commands on one key take effect in the order of the pipeline (`core/order.py`), and a push or a message waits for
+the writes before it (`core/stages.py`). Other clients' commands can run in between, unless it is a transaction.
 """
 
 from collections.abc import Callable, Sequence
