@@ -135,11 +135,11 @@ class Options:
                               a slot, its reads in that slot go to the primary.
     retry_lost                what to do if the connection breaks before a command's reply. With "auto", the client asks
                               servers with synchronous replication what has run, so each command runs exactly once.
-                              With other servers, "auto" is "safe".
+                              With other servers, it repeats reads, and raises ConnectionLost for writes.
                               "safe" repeats commands with the same effect and reply if they run twice (reads, SET
                               without NX or GET, MSET, EXPIRE), and raises ConnectionLost for others (INCR, LPUSH,
                               DEL). "always" repeats all commands, so each runs at least once. "never" repeats none,
-                              so each runs at most once. A repeated SET can overwrite a later SET of another client.
+                              so each runs at most once. A repeated SET can undo another client's SET or DEL.
     retry_timeout_s           the time for one call, with its transfer, redirections, failovers and lost connections.
                               The default is 10 seconds, or `response_timeout_s` if that is longer; 0 allows one
                               attempt. The time that a command such as BLPOP is meant to block does not count, nor the

@@ -35,7 +35,7 @@ async def test_a_write_that_may_have_run_is_never_said_not_to_have_run(shell, st
 
     async with scripted(node) as server, shell.ClusterClient([server.address]) as client:
         with pytest.raises(ConnectionLost, match="outcome is unknown"):
-            await client.with_options(retry_timeout_s=0.1).set("k", "v")
+            await client.with_options(retry_timeout_s=0.1, retry_lost="safe").set("k", "v")
 
 
 async def test_deadlines_hold_on_a_silent_node(shell, steady_clock):

@@ -24,9 +24,9 @@ def answers(*replies: bytes | None, to: bytes) -> Handler:
     return answer
 
 
-async def test_a_lost_reply_to_a_safe_write_is_retried(shell):
+async def test_a_lost_reply_to_a_safe_write_is_retried_on_request(shell):
     async with scripted(answers(None, None, OK, to=b"SET")) as server, shell.ClusterClient([server.address]) as client:
-        assert await client.set("k", "v") is True
+        assert await client.with_options(retry_lost="safe").set("k", "v") is True
         assert server.names() == [b"SET"] * 3
 
 

@@ -5,7 +5,8 @@ Lost replies. Of the lost calls on a key, any first part may have run. They are 
     never    not at all
     safe     if each one is repeatable, and those before the last write have replies that do not depend on the key
     always   all, except reads before a write: they could see that write
-    auto     like `safe`. But in a session, a call is lost only if no receipt can tell its outcome: see `sessions`
+    auto     if none changes data: even a second SET could undo what another client has done since the first. In a
+             session, a call is lost only if no receipt can tell its outcome: see `sessions`
 
 Refusals. A server can refuse a call (TRYAGAIN, LOADING, ASK) and run a later one on the same key. If the later one
 reads, it is repeated after the refused one. If it writes, the refused one is too late, and fails. In a session, the
@@ -21,13 +22,14 @@ from trivet_client.core.calls import Call, Decision, WaitCall, full_name
 from trivet_client.errors import ClusterUnavailable, ConnectionLost
 from trivet_client.options import RetryLost
 
-# Commands with the same effect and reply if they run twice in a row, besides those that only read.
-_REPEATABLE: Final = frozenset(
-    {b"SETEX", b"PSETEX", b"MSET", b"HMSET", b"SETRANGE", b"LSET", b"PFMERGE"}
-    | {b"PING", b"ECHO", b"INFO", b"TIME", b"ROLE", b"LASTSAVE", b"COMMAND", b"PUBSUB"}
+# Commands that change no data, although servers do not flag them as reads.
+_HARMLESS: Final = frozenset(
+    {b"PING", b"ECHO", b"INFO", b"TIME", b"ROLE", b"LASTSAVE", b"COMMAND", b"PUBSUB"}
     | {b"SCRIPT LOAD", b"SCRIPT EXISTS", b"FUNCTION LIST", b"FUNCTION DUMP", b"CONFIG GET"}
     | {b"CLUSTER NODES", b"CLUSTER INFO", b"CLUSTER SHARDS", b"CLUSTER SLOTS", b"CLUSTER KEYSLOT"}
 )
+# Commands with the same effect and reply if they run twice in a row, besides those that only read.
+_REPEATABLE: Final = _HARMLESS | {b"SETEX", b"PSETEX", b"MSET", b"HMSET", b"SETRANGE", b"LSET", b"PFMERGE"}
 # The same, unless an option can change the second reply.
 _REPEATABLE_WITHOUT_OPTIONS: Final = frozenset({b"SET", b"EXPIRE", b"PEXPIRE", b"EXPIREAT", b"PEXPIREAT"})
 _ONCE_ONLY_OPTIONS: Final = frozenset({b"NX", b"XX", b"GT", b"LT", b"GET", b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE"})
@@ -107,6 +109,8 @@ def _lose(call: Call) -> None:
 def _unrepeatable(lost: Sequence[Call], retry_lost: RetryLost) -> Sequence[Call]:
     if retry_lost == "never":
         return lost
+    if retry_lost == "auto":
+        return () if all(call.info.reads_only or full_name(call.arguments) in _HARMLESS for call in lost) else lost
     last_write = max((index for index, call in enumerate(lost) if not call.info.reads_only), default=0)
     if retry_lost == "always":
         return [call for call in lost[:last_write] if call.info.reads_only]

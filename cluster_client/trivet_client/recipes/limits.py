@@ -74,7 +74,8 @@ class RateLimit(Recipe):
 
     async def reset(self, subject: Argument = "") -> None:
         """Forget the hits of a subject."""
-        await self._for("reset").unlink(self._key(self._period_ms, subject))
+        # A repeated UNLINK could delete the hits that came in between.
+        await self._for("reset").with_options(retry_lost="auto").unlink(self._key(self._period_ms, subject))
 
 
 class FixedWindow(RateLimit):

@@ -142,7 +142,9 @@ async def test_large_requests_pass_at_the_limit_and_break_at_most_one_shared_lin
         await anyio.sleep(0.1)
         assert await client.set("a", bytes(1_100_000))
         async with trivet_server.reply_lost("SET", times=5):
-            assert isinstance(await after(0, client.set, "a", bytes(1_100_000)), ClientError)
+            assert isinstance(
+                await after(0, client.with_options(retry_lost="safe").set, "a", bytes(1_100_000)), ClientError
+            )
         assert sum(isinstance(each, Retry) for each in events) == 1
         await client.rpush("list", 1)
 

@@ -47,4 +47,5 @@ class Fence:
 
     def forget(self) -> None:
         """Delete the greatest token, when the key is no longer used. Any token passes afterwards."""
-        step_view(self._client, self, "forget").delete(self._token_key)
+        # A repeated DEL could delete a token that was stored in between.
+        step_view(self._client, self, "forget").with_options(retry_lost="auto").delete(self._token_key)

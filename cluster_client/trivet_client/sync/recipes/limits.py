@@ -75,7 +75,8 @@ class RateLimit(Recipe):
 
     def reset(self, subject: Argument = "") -> None:
         """Forget the hits of a subject."""
-        self._for("reset").unlink(self._key(self._period_ms, subject))
+        # A repeated UNLINK could delete the hits that came in between.
+        self._for("reset").with_options(retry_lost="auto").unlink(self._key(self._period_ms, subject))
 
 
 class FixedWindow(RateLimit):
