@@ -46,8 +46,6 @@ class Lease:
         self._watchdog: Timer | None = None
         # The end of a block clears this before any call, because a signal handler can run at each call.
         self._is_wanted = True
-        # How many replicas must confirm a renewal in any case.
-        self._least_replicas = 0
 
     @property
     def is_lost(self) -> bool:

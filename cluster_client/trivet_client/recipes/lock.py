@@ -8,9 +8,8 @@ from trivet_client.recipes.base import Stepping, repeating_view
 from trivet_client.recipes.lease import BaseLock, Lease
 from trivet_client.recipes.replication import Confirmed, ReplicatedScript
 from trivet_client.recipes.shared import checks
-from trivet_client.recipes.shared.failures import NotReplicated
 from trivet_client.recipes.shared.keys import tagged_key
-from trivet_client.recipes.shared.lock import ACQUIRE, RELEASE, RENEW, LockLost
+from trivet_client.recipes.shared.lock import ACQUIRE, LOOK, RELEASE, RENEW, LockLost
 from trivet_client.recipes.waiting import Waiter
 from trivet_client.slots import key_slot
 
@@ -26,9 +25,6 @@ class FencedLease(Lease):
         self.token: int = step.reply
         # How many replicas have confirmed the lease.
         self.replicas: int = step.replicas
-        if not lock._client._dispatcher.knows_replicas and lock._replicas is None:
-            # Nobody tells this client whether a silent replica has failed, or has been promoted.
-            self._least_replicas = step.replicas
 
 
 class Lock(BaseLock[FencedLease], Stepping):
@@ -67,7 +63,6 @@ class Lock(BaseLock[FencedLease], Stepping):
     ) -> None:
         super().__init__(name, ttl_s, timeout_s, watchdog, drift)
         self._client = repeating_view(client)
-        self._replicas = replicas
         self._remember_ms = checks.milliseconds("remember_s", remember_s, 1)
         self._key = tagged_key("lock", name)
         self._wanted_key = self._key + b":wanted"
@@ -88,6 +83,9 @@ class Lock(BaseLock[FencedLease], Stepping):
     async def _attempt(self, owner: bytes) -> FencedLease | float:
         keys = self._key, self._key + b":token", self._wanted_key
         args = owner, self._ttl_ms, self._remember_ms
+        # An attempt would stand behind the WAIT of other callers, only to learn that the lock is held.
+        if self._acquire_script.is_delayed() and (held := await self._for("acquire").eval(LOOK, len(keys), *keys)):
+            return -int(held) / 1000
         for attempt in range(_SLOW_ATTEMPTS):
             step = await self._acquire_script(keys, args, lambda reply: reply > 0, has_run=attempt > 0)
             if step.reply < 0:
@@ -102,8 +100,6 @@ class Lock(BaseLock[FencedLease], Stepping):
     async def _renew(self, lease: Lease) -> float | None:
         # Each attempt extends the key. After the end of the lease, that would only keep other callers out.
         step = await self._renew_script((self._key,), (lease._owner, self._ttl_ms), timeout_s=lease.valid_for_s)
-        if step.reply and not step.is_synchronous and step.replicas < lease._least_replicas:
-            raise NotReplicated(f"{step.replicas} of {lease._least_replicas} replicas have confirmed the renewal")
         return step.sent_at if step.reply else None
 
     async def _release(self, owner: bytes) -> bool:

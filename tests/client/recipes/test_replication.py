@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.processes import call, wait_until
 from trivet_client.sync import Client, ClusterClient
-from trivet_client.sync.recipes import Lock, WorkQueue
+from trivet_client.sync.recipes import Lock, NotReplicated, WorkQueue
 from trivet_deploy import LocalCluster, LocalSentinels
 
 pytestmark = pytest.mark.long
@@ -28,13 +28,15 @@ def test_the_first_step_after_a_replica_rejoins_waits_for_it():
         assert client.xlen("queue:{a}") == 2
 
 
-def test_an_unknown_replica_counts_until_it_is_silent():
+def test_an_unknown_replica_counts_also_when_it_is_silent():
     with LocalSentinels(down_after_ms=60_000) as servers, Client(servers.primary.host, servers.primary.port) as client:
         client.set("key", "moves the offset")
         wait_for_replica(servers.primary)
         assert confirmations(client) == (1, 1)
-        with servers.paused(next(node for node in servers.nodes if node != servers.primary)):
-            assert confirmations(client) == (0, 0)
+        replica = next(node for node in servers.nodes if node != servers.primary)
+        with servers.paused(replica), pytest.raises(NotReplicated):
+            WorkQueue(client.with_options(retry_timeout_s=4), "b").enqueue("job")
+        assert confirmations(client) == (1, 1)
         assert client.xlen("queue:{a}") == 2
 
 

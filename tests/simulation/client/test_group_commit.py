@@ -10,7 +10,7 @@ from tests.simulation.client.applications import after, connect, stall, together
 from tests.simulation.client.guarantees import a_crowds_confirmed_jobs_last
 from tests.support.amount import scaled
 from trivet_client import CallEnded, ClientError, ClusterUnavailable, ServerError
-from trivet_client.recipes import NotReplicated
+from trivet_client.recipes import LockTimeout, NotReplicated
 
 # Each seed runs another form of the client.
 pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
@@ -32,6 +32,34 @@ async def test_a_wait_for_too_many_replicas_delays_no_other_call(shell, trivet_s
         outcome, *errors = await together(partial(after, 2, others), *[greedy] * 20)
         assert await client.xlen("queue:{b}") == 20
     assert (outcome, set(map(type, errors))) == ((1, 1, True), {NotReplicated})
+
+
+@pytest.mark.parametrize("timeout_s", [0, 0.5])
+async def test_the_timeout_of_a_held_lock_holds_while_others_wait_for_a_replica(shell, trivet_sentinels, timeout_s):
+    async def try_lock():
+        started_at = monotonic()
+        with pytest.raises(LockTimeout):
+            await lock.acquire(timeout_s)
+        return monotonic() - started_at
+
+    async with connect(shell, trivet_sentinels, retry_timeout_s=4) as client:
+        lock, queue = shell.Lock(client, "a", replicas=1), shell.WorkQueue(client, "a", replicas=1)
+        await lock.acquire()
+        with trivet_sentinels.replicas_lagging():
+            _, waited_s = await together(partial(after, 0, queue.enqueue, "job"), partial(after, 2, try_lock))
+    assert waited_s < timeout_s + 0.2
+
+
+@pytest.mark.parametrize(
+    ("recipe", "step", "argument"),
+    [("Leaderboard", "incr", "ada"), ("ShardedCounter", "incr", 1), ("CopiedValue", "set", 1)],
+)
+async def test_scores_and_hot_keys_wait_for_replicas_by_default(shell, trivet_sentinels, recipe, step, argument):
+    async with connect(shell, trivet_sentinels, retry_timeout_s=1) as client:
+        write = getattr(getattr(shell, recipe)(client, "a"), step)
+        await write(argument)
+        with trivet_sentinels.replicas_lagging(), pytest.raises(NotReplicated):
+            await write(argument)
 
 
 async def test_a_step_that_gives_up_behind_a_wait_never_runs(shell, trivet_server):

@@ -133,7 +133,7 @@ async def test_calls_with_a_choice_avoid_a_failed_shard_until_it_returns(shell, 
             events.clear()
             await together(*[use_all] * 15)
             assert monotonic() - started_at < 0.2
-            assert trivet_client.Retry not in map(type, events)
+            assert {each.cause for each in events if isinstance(each, trivet_client.Retry)} <= {"NOSCRIPT"}
         await together(*(partial(after, number / 10, use_all) for number in range(30)))
         assert primary.port in {each.address.port for each in events if isinstance(each, trivet_client.CallEnded)}
         assert await views.get() == 60

@@ -32,17 +32,22 @@ local owner = redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2], 'GET')
 return (not owner or owner == ARGV[1]) and 1 or 0
 """
 
+_JOIN_WAITERS: Final = f"""
+    local left_ms = redis.call('PTTL', KEYS[1])
+    redis.call('SET', KEYS[3], '', 'PX', {2 * _LONGEST_WAIT_MS})
+    return -math.min({_LONGEST_WAIT_MS}, left_ms < 0 and math.huge or left_ms + 1)
+"""
+
+# KEYS: as for ACQUIRE. Returns 0 if the lock is free, or minus the ms to wait.
+LOOK: Final = f"if redis.call('EXISTS', KEYS[1]) == 1 then{_JOIN_WAITERS}end return 0"
+
 # KEYS: lock, token, wanted. ARGV: owner, TTL, how long to keep the token.
 # Returns a new token, also when repeated, or minus the ms to wait.
 ACQUIRE: Final = f"""
 local owner = redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2], 'GET')
 if owner == ARGV[1] then
     redis.call('PEXPIRE', KEYS[1], ARGV[2])
-elseif owner then
-    local left_ms = redis.call('PTTL', KEYS[1])
-    redis.call('SET', KEYS[3], '', 'PX', {2 * _LONGEST_WAIT_MS})
-    return -math.min({_LONGEST_WAIT_MS}, left_ms < 0 and math.huge or left_ms + 1)
-end
+elseif owner then{_JOIN_WAITERS}end
 {NOW}
 local function store(token)
     local until_ms = string.format('%d', token / 1000 + ARGV[3])

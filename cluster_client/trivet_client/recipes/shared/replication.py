@@ -13,9 +13,11 @@ def disconnected_replicas(cluster_nodes: bytes, only_own: bool = False) -> set[b
 
 
 def counting_replicas(source: str) -> str:
-    """Return a script that replies {live replicas, the reply of `source`, members}, or with its error.
+    """Return a script that replies {live replicas, the reply of `source`, members, history, uptime}, or its error.
 
     The members are those of synchronous replication, with the primary. Without it, there are 0.
+    The history is the replication ID if the primary continues an earlier history, as after a promotion or a restart.
+    The uptime is in seconds. For another primary, they are empty and 0.
     A replica reports each second. A primary lists a silent one for a minute, so only a lag of up to 2 seconds counts.
     One that still loads the snapshot can be online, with the offset 0. If the server refuses INFO, the number is 0.
     """
@@ -24,14 +26,18 @@ def counting_replicas(source: str) -> str:
 local reply = (function() {body}
 end)()
 if type(reply) == 'table' and reply.err then return reply end
-local info, live, members = redis.pcall('INFO', 'replication'), 0, 0
+local info, live, members, history, uptime = redis.pcall('INFO', 'replication'), 0, 0, '', 0
 if type(info) == 'string' then
     if string.find(info, 'sync_state:active', 1, true) then
         members = tonumber(string.match(info, 'sync_members:(%d+)'))
+    end
+    if string.find(info, 'second_repl_offset:%d') then
+        history = string.match(info, 'master_replid:(%x+)')
+        uptime = tonumber(string.match(redis.call('INFO', 'server'), 'uptime_in_seconds:(%d+)'))
     end
     for lag in string.gmatch(info, 'state=online,offset=[1-9]%d*,lag=(%d+)') do
         if tonumber(lag) <= 2 then live = live + 1 end
     end
 end
-return {{live, reply or false, members}}
+return {{live, reply or false, members, history, uptime}}
 """

@@ -35,7 +35,7 @@ class CopiedValue(OnceRecipe):
         name: str | bytes,
         *,
         copy_ttl_s: float = 10,
-        replicas: int | None = 0,
+        replicas: int | None = None,
         read_from_replicas: bool = False,
         use_near_cache: bool = False,
         serializer: Serializer = json,
@@ -114,7 +114,7 @@ class ShardedCounter(OnceRecipe):
         name: str | bytes,
         *,
         parts: int = 16,
-        replicas: int | None = 0,
+        replicas: int | None = None,
         read_from_replicas: bool = False,
     ) -> None:
         super().__init__(client, "counter", name, replicas)

@@ -26,7 +26,7 @@ class Leaderboard(OnceRecipe, Generic[V]):
         name: str | bytes,
         *,
         lowest_first: bool = False,
-        replicas: int | None = 0,
+        replicas: int | None = None,
         read_from_replicas: bool = False,
     ) -> None:
         super().__init__(client, "leaderboard", name, replicas)

@@ -9,6 +9,9 @@ With synchronous replication, the reply is the confirmation. The script reports 
 finds it switched off runs again with WAIT.
 
 A cluster lists a dead replica as up for its whole node timeout. `_EndedReplicas` finds out sooner.
+
+With a fixed address, nobody tells the client whether a silent replica has failed, or has replaced the primary. So steps
+keep requiring as many replicas as have confirmed before (`_Precedent`).
 """
 
 import math
@@ -17,7 +20,7 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
-from trivet_client.arguments import Argument
+from trivet_client.arguments import Argument, encode_argument
 from trivet_client.clock import monotonic
 from trivet_client.core.calls import Call, Confirmation
 from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionLost, server_error
@@ -31,6 +34,7 @@ from trivet_client.sync.connection import open_connection
 from trivet_client.topology import Shard
 from trivet_wire.addresses import Address
 from trivet_wire.reply_reader import ErrorReply
+from trivet_wire.units import MS_PER_S
 
 _FIRST_WAIT_MS: Final = 200
 _LONGEST_WAIT_MS: Final = 1600
@@ -43,6 +47,10 @@ _ANSWER_S: Final = 0.25
 _WITHOUT_WAIT: Final = (
     "the primary has stored the write, but refuses WAIT, so no replica has confirmed it: "
     "let the user run WAIT, or give the recipe replicas=0"
+)
+_FIXED_ADDRESS: Final = (
+    " (the server at this fixed address may have been replaced; "
+    "if a replica is gone for good, make a new client, or pass the recipe a number of replicas)"
 )
 
 
@@ -63,6 +71,28 @@ class _Count(NamedTuple):
     counted_at: float = -math.inf
 
 
+class _Precedent:
+    """The most replicas that have confirmed a step at a fixed address."""
+
+    replicas = 0
+    _confirmed_at = -math.inf
+    _history = b""
+
+    def note_confirmation(self, replicas: int, sent_at: float) -> None:
+        if replicas >= self.replicas:
+            self.replicas, self._confirmed_at = replicas, sent_at
+
+    def note_primary(self, history: bytes, uptime_s: int) -> None:
+        """Start anew if the address now leads to a promoted replica, as that of a proxy does after a failover.
+
+        A replaced primary that restarts has a new history too, but it has started after the last confirmation.
+        """
+        # The uptime can be a second too high.
+        if history not in (b"", self._history) and monotonic() - uptime_s + 1 < self._confirmed_at:
+            self.replicas = 0
+        self._history = history
+
+
 class _Knowledge:
     """What all recipes of a client have learned. An application may well make a new `Lock` for each request."""
 
@@ -70,6 +100,9 @@ class _Knowledge:
         self.counts: dict[object, _Count] = {}
         self.looked_at: dict[Shard, float] = {}
         self.findings: dict[Shard, tuple[int, float]] = {}
+        self.precedent = _Precedent()
+        # When a WAIT has last ended with too few replicas.
+        self.missed_at = -math.inf
 
 
 # By the runtime of each client.
@@ -142,12 +175,18 @@ class ReplicatedScript:
     def __init__(self, client: BaseClient[Any], source: str, replicas: int | None, is_exclusive: bool = False) -> None:
         self._client = client
         skips_ended = replicas is None and not is_exclusive and client._dispatcher.clustered
-        knowledge = _KNOWLEDGE.setdefault(client._dispatcher.runtime, _Knowledge())
+        self._knowledge = knowledge = _KNOWLEDGE.setdefault(client._dispatcher.runtime, _Knowledge())
         self._ended = _EndedReplicas(client, knowledge) if skips_ended else None
         self._script = client.register_script(source)
         self._counting_script = client.register_script(counting_replicas(source))
         self._counts = knowledge.counts if replicas is None else {}
         self._replicas = None if replicas is None else checks.count("replicas", replicas, 0)
+        is_alone = replicas is None and not client._dispatcher.knows_replicas
+        self._precedent = knowledge.precedent if is_alone else None
+
+    def is_delayed(self) -> bool:
+        """Return whether a step may have to stand behind a long WAIT of the client's other steps."""
+        return monotonic() - self._knowledge.missed_at < 2 * _LONGEST_WAIT_MS / MS_PER_S
 
     def __call__(
         self,
@@ -181,12 +220,17 @@ class ReplicatedScript:
                 call.confirmation = Confirmation(asked, wait_ms) if asked else None
                 call.has_alternative, call.may_have_run = has_alternative, has_run or failure is not None
                 step, live = self._run(call, keys[0], counts)
+                if step.replicas < asked and not step.is_synchronous:
+                    self._knowledge.missed_at = monotonic()
                 wanted = max(asked, live, self._shard_of(keys[0])[1])
                 if step.is_synchronous or not has_written(step.reply) or step.replicas >= wanted:
                     return step
                 if step.refusal is not None:
                     raise server_error(ErrorReply(f"{step.refusal} ({_WITHOUT_WAIT})"))
-                failure = NotReplicated(f"{step.replicas} of {wanted} replicas have confirmed the write to {keys[0]!r}")
+                failure = NotReplicated(
+                    f"{step.replicas} of {wanted} replicas have confirmed the write to {keys[0]!r}"
+                    + (_FIXED_ADDRESS if self._precedent is not None else "")
+                )
                 if step.replicas < asked:
                     self._client.refresh_topology()
                     if self._ended is not None:
@@ -202,9 +246,11 @@ class ReplicatedScript:
                 raise failure from error
 
     def _shard_of(self, key: bytes) -> tuple[object, int]:
-        """Return the primary, and the number of replicas that the caller or the topology names."""
+        """Return the primary, and the number of replicas that the caller, the topology or the precedent names."""
         if self._replicas is not None:
             return None, self._replicas
+        if self._precedent is not None:
+            return None, self._precedent.replicas
         shard = self._client.topology.owners[key_slot(key)]
         if shard is None:
             return None, 0
@@ -216,12 +262,16 @@ class ReplicatedScript:
         sent_at, live = monotonic(), 0
         reply = self._client._decode(self._client._dispatcher.reply(call))
         if counts:
-            live, reply, members = reply
+            live, reply, members, history, uptime_s = reply
+            if self._precedent is not None:
+                self._precedent.note_primary(encode_argument(history), uptime_s)
             self._counts[self._shard_of(key)[0]] = _Count(live, members > 0, sent_at)
             if members:
                 return Confirmed(reply, members - 1, sent_at, is_synchronous=True), live
         waited = 0 if call.confirmation is None else call.confirmation.reply
         if not isinstance(waited, ErrorReply):
+            if self._precedent is not None:
+                self._precedent.note_confirmation(waited, sent_at)
             return Confirmed(reply, waited, sent_at), live
         # A primary that has just been replaced refuses WAIT, too.
         is_lasting = waited.code in ("ERR", "NOPERM") and "with replica instances" not in str(waited)
