@@ -34,6 +34,8 @@ __all__ = ["Redis", "ConnectionPool", "Connection"]
 
 # The option of execute_command() that carries a `KeyIteration` to the connection.
 _ITERATION: Final = "trivet_iteration"
+_PARAMETERS: Final = list(inspect.signature(redis.Redis.__init__).parameters.values())[1:]
+_POSITIONAL: Final = [each.name for each in _PARAMETERS if each.kind is each.POSITIONAL_OR_KEYWORD]
 
 
 class Connection(redis.Connection):
@@ -146,8 +148,8 @@ class ConnectionPool(redis.ConnectionPool):
             connection_class, arguments["ssl"] = Connection, True
         check_class(connection_class, Connection)
         arguments.setdefault("ssl", False)
-        # A wrong argument raises its error now, and not at the first command.
-        connection_class(**arguments)
+        # A wrong argument raises its error now, and not at the first command. The later connections reuse its settings.
+        self._first_connection = connection_class(**arguments)
         # Calls wait during a failover, so the limit of redis-py would soon refuse them.
         super().__init__(connection_class, max_connections or sys.maxsize, **arguments)
 
@@ -168,7 +170,9 @@ class Redis(redis.Redis):
     """
 
     def __init__(self, *values: Any, **arguments: Any) -> None:
-        named = inspect.signature(super().__init__).bind_partial(*values).arguments if values else {}
+        if len(values) > len(_POSITIONAL):
+            raise TypeError(f"Redis() takes at most {len(_POSITIONAL)} positional arguments")
+        named = dict(zip(_POSITIONAL, values, strict=False))
         super().__init__(**with_pool(dict(**named, **arguments), ConnectionPool, Connection))
         if (named | arguments).get("connection_pool") is None:
             self.auto_close_connection_pool = arguments.get("auto_close_connection_pool") is not False

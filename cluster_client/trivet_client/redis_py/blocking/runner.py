@@ -52,7 +52,10 @@ class Runner:
     def run(self, commands: Sequence[Words], dispatcher: Dispatcher) -> list[Reply]:
         """Run the commands as one pipeline, and return a reply for each. Raises ClientError if one has got none."""
         plans = self.plan(commands, dispatcher)
-        if calls := [call for plan in plans for call in plan.calls]:
+        calls: list[Call] = []
+        for plan in plans:
+            calls += plan.calls
+        if calls:
             dispatcher.run(calls)
             check_outcomes(calls)
         return self.replies(commands, plans)
