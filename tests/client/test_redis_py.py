@@ -20,6 +20,7 @@ from redis.connection import parse_url
 from redis.retry import Retry
 
 from tests.support.certificates import Certificates
+from tests.support.moving_slot import MovingSlot
 from tests.support.processes import HOST, free_port, wait_until
 from tests.support.servers import running_servers
 from tests.support.tools import install_apart
@@ -495,21 +496,32 @@ def test_a_changed_attribute_of_a_connection_counts_when_it_connects(trivet_serv
         assert r.get("a") is None
 
 
-@pytest.mark.parametrize("command", ["sscan", "hscan", "zscan"])
-@pytest.mark.parametrize("event", ["move_slot", "failover"])
-def test_the_scan_of_a_key_misses_nothing_on_another_node(trivet_cluster, command, event):
+def begin_scan(r, command, key):
+    """Return the members of a new key, and a function that ends a scan which has seen half of them."""
     members = dict.fromkeys((b"member%d" % number for number in range(3000)), 1)
+    fill = {"sscan": lambda: r.sadd(key, *members), "hscan": lambda: r.hset(key, mapping=members)}
+    assert fill.get(command, lambda: r.zadd(key, members))() == len(members)
+    names = (each if command == "sscan" else each[0] for each in getattr(r, f"{command}_iter")(key, count=100))
+    found = {next(names) for _ in range(1500)}
+    return set(members), lambda: found | set(names)
+
+
+# In redis-server, each process has its own order of the members.
+@pytest.mark.parametrize("event", ["move", "failover"])
+def test_the_scans_of_a_key_miss_nothing_on_another_node(own_cluster, event):
+    pool = redis_py.ConnectionPool(host=HOST, port=own_cluster.ports[0])
     # The iterators of redis-py itself need only our pool.
-    pool = redis_py.ConnectionPool.from_url(trivet_cluster.url)
-    r = redis.Redis(connection_pool=pool)
-    fill = {"sscan": lambda: r.sadd("a", *members), "hscan": lambda: r.hset("a", mapping=members)}
-    assert fill.get(command, lambda: r.zadd("a", members))() == len(members)
-    elements = getattr(r, f"{command}_iter")("a", count=100)
-    found = [next(elements) for _ in range(1500)]
-    getattr(trivet_cluster, event)("a")
-    found += elements
-    assert {each if command == "sscan" else each[0] for each in found} == members.keys()
-    pool.disconnect()
+    r = redis.Redis.from_pool(pool)
+    scans = [begin_scan(r, command, f"{{a}}{command}") for command in ("sscan", "hscan", "zscan")]
+    if event == "move":
+        MovingSlot(own_cluster, b"a").move()
+    else:
+        former, heir = own_cluster.primary_port(b"a"), own_cluster.replica_port(b"a")
+        wait_until(lambda: own_cluster.call(heir, "DBSIZE") == 3, DEADLINE_S, "the replica has the keys")
+        assert own_cluster.call(heir, "CLUSTER", "FAILOVER") == b"OK"
+        wait_until(lambda: own_cluster.call(former, "ROLE")[0] == b"slave", DEADLINE_S, "the failover has ended")
+    assert [len(members - end()) for members, end in scans] == [0, 0, 0]
+    r.close()
 
 
 def test_a_cursor_works_in_pipelines_and_other_clients(connect, url):
