@@ -74,6 +74,7 @@ _FOR_TRIVET: Final = {
     *("Redis.register_script", "ConnectionPool.set_retry", "Connection.retry", "Connection.is_connected"),
     *("Connection.connect", "Connection.disconnect", "Connection.send_packed_command", "Connection.read_response"),
     *("Connection.can_read", "Connection.can_read_destructive", "Redis.auto_close_connection_pool"),
+    *("Connection.send_command", "Connection.should_reconnect"),
     *("Redis.execute_command", "ConnectionPool.SENSITIVE_REPR_KEYS"),
     *("Worker.raise_unseen_error", "Metrics.__call__", "Health.__bool__"),
     *("ServerGroup.replace_by", "ServerGroup.new_logs", "ServerGroup.set_delays", "ServerGroup.servers"),

@@ -125,7 +125,7 @@ class Connection(redis.Connection):
                 callback(self)  # type: ignore[misc, unused-ignore]
         return conversation
 
-    def _send(self, pieces: Iterable[bytes], iteration: KeyIteration | None) -> None:
+    def _send(self, pieces: Iterable[Any], iteration: KeyIteration | None) -> None:
         reader = hiredis.Reader()
         for piece in pieces:
             reader.feed(piece)

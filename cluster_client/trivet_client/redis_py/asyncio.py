@@ -124,7 +124,7 @@ class Connection(redis.asyncio.Connection):
                 await callback(self)  # type: ignore[misc, unused-ignore]
         return conversation
 
-    async def _send(self, pieces: Iterable[bytes], iteration: KeyIteration | None) -> None:
+    async def _send(self, pieces: Iterable[Any], iteration: KeyIteration | None) -> None:
         reader = hiredis.Reader()
         for piece in pieces:
             reader.feed(piece)
