@@ -29,7 +29,7 @@ async def test_a_retry_is_reported_without_secrets(shell, caplog):
         scripted(node) as server,
         shell.ClusterClient([server.address], password="secret", on_event=events.append) as client,
     ):
-        await client.set("secret key", "secret value")
+        await client.with_options(retry_lost="safe").set("secret key", "secret value")
     assert list(map(type, events)) == [TopologyChanged, ConnectionFailed, Retry, CallEnded]
     ended = events[-1]
     assert (ended.command, ended.address, ended.retries, ended.error) == ("SET", server.address, 1, None)
