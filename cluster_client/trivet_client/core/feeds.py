@@ -59,7 +59,7 @@ class Receiver(Protocol):
     def lost(self, feed: "Feed", topic: Topic, cause: str) -> None: ...
     def place(self, topics: Collection[Topic]) -> None: ...
     def follow_topology(self) -> None: ...
-    def deliver(self, message: list[bytes]) -> None: ...
+    def deliver(self, message: list[bytes], address: Address) -> None: ...
     def add_gap(self, cause: str) -> None: ...
     def fail(self, error: ClientError) -> None: ...
     def check_completion(self) -> None: ...
@@ -174,7 +174,7 @@ class Feed:
     def _release(self) -> None:
         held, self.held = self.held, []
         if self._feeds.broken is None:
-            _deliver(held, self.topics)
+            _deliver(held, self.topics, self.address)
         else:
             self._feeds.broken.early += held
 
@@ -272,6 +272,9 @@ class Feeds(Job):
 
     def awaited_by(self, subscriber: Receiver) -> list[Address]:
         return [address for address, queue in self.queues.items() if subscriber in queue.topics_of]
+
+    def is_waiting(self, subscriber: Receiver, topic: Topic) -> bool:
+        return any(topic in queue.topics_of.get(subscriber, ()) for queue in self.queues.values())
 
     def stop_waiting(self, subscriber: Receiver, topics: Collection[Topic]) -> None:
         for queue in self.queues.values():
@@ -392,7 +395,7 @@ class Feeds(Job):
             return
         if not isinstance(answer, ErrorReply):
             (feed.bookmarks.text, missed), feed.held = answer, []
-            _deliver(missed, broken.topics)
+            _deliver(missed, broken.topics, feed.address)
         elif answer.code == "BUSY" or (answer.code in RETRY_CODES and self.machine.knows_replicas):
             # The sentinels may name another primary soon.
             broken.unanswered -= 1
@@ -400,10 +403,10 @@ class Feeds(Job):
             return
         else:
             # No bookmark has followed the broken link's last messages.
-            _deliver(broken.feed.held, broken.topics)
+            _deliver(broken.feed.held, broken.topics, broken.feed.address)
             for subscriber in dict.fromkeys(subscriber for _, subscriber in _pairs(broken.topics)):
                 subscriber.add_gap(f"{broken.cause}, then {answer}")
-            _deliver(broken.early, broken.topics)
+            _deliver(broken.early, broken.topics, feed.address)
         self._end_break()
 
     def _end_break(self) -> None:
@@ -416,11 +419,11 @@ def _pairs(topics: _Topics) -> list[tuple[Topic, Receiver]]:
     return [(topic, subscriber) for topic, subscribers in topics.items() for subscriber in subscribers]
 
 
-def _deliver(messages: Iterable[list[bytes]], topics: _Topics) -> None:
+def _deliver(messages: Iterable[list[bytes]], topics: _Topics, address: Address) -> None:
     for message in messages:
         for subscriber, request in topics.get(Topic(_MESSAGE_KINDS[message[0]], message[1]), {}).items():
             if request is None:
-                subscriber.deliver(message)
+                subscriber.deliver(message, address)
 
 
 def _discard(groups: dict[Any, dict[Any, Any]], key: object, member: object) -> None:

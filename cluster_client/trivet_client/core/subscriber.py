@@ -3,6 +3,7 @@
     channels, patterns   on one node, the home: the nodes of a cluster forward messages to each other
     shard channels       on the primary of their slot
     keyspace events      on every primary, because each node publishes only its own
+    patterns such as *   on every primary too, but their other messages count only if they come from the home
 
 At each node where it belongs, a topic is waiting, requested or confirmed. A confirmed topic that loses its place may
 miss messages. A `Gap` enters the inbox when all topics have their places again, and before that if one of them receives
@@ -11,7 +12,6 @@ again. During a `Break`, the feeds decide about the gap, and no subscriber is co
 
 import copy
 import math
-import re
 from collections import deque
 from collections.abc import Collection, Iterable
 from typing import Final
@@ -21,6 +21,7 @@ from trivet_client.core.feeds import PATTERN, SHARD_CHANNEL, Feed, Feeds, Topic
 from trivet_client.core.machine import Job, Machine, Signal
 from trivet_client.errors import ClientError, ClusterUnavailable, describe
 from trivet_client.events import Gap
+from trivet_client.routes import EVENT_CHANNELS, matches_events
 from trivet_client.slots import key_slot
 from trivet_client.topology import NOWHERE
 from trivet_wire.addresses import Address
@@ -28,16 +29,19 @@ from trivet_wire.addresses import Address
 # Beyond this size of unread messages, the oldest are dropped.
 INBOX_BYTES: Final = 64 * 1024 * 1024
 _MESSAGE_BYTES: Final = 200
-_LOCAL_PREFIXES: Final = (b"__keyspace@", b"__keyevent@", b"__keyspace*", b"__keyevent*", b"__key*")
-_WILDCARD: Final = re.compile(rb"[*?[\\]")
 
 
 class Addition:
-    """One call of subscribe(), whose caller waits for the confirmations. It must raise `error`."""
+    """One call of subscribe(), whose caller waits for the confirmations of these topics only. It must raise `error`."""
 
     def __init__(self, topics: Iterable[Topic]) -> None:
         self.topics = frozenset(topics)
         self.error: ClientError | None = None
+        self.is_confirmed = False
+        # The topics that may still lack a confirmation.
+        self.pending = list(self.topics)
+        # The deadline that other topics had started before this call.
+        self.earlier_deadline: Deadline | None = None
 
 
 class Subscriber(Job):
@@ -83,6 +87,7 @@ class Subscriber(Job):
         if self.is_done:
             return
         if addition is not None:
+            addition.earlier_deadline = self._deadline
             self._additions.append(addition)
         added: dict[Topic, list[Feed]] = {topic: [] for topic in topics if topic not in self._topics}
         self._topics |= added
@@ -124,9 +129,11 @@ class Subscriber(Job):
         due_at = self._deadline.at if awaited else self._deadline.after_stalls(self.machine.host.stalls, now)
         if now < due_at:
             return due_at
-        self._deadline = self._new_deadline()
+        expired, self._deadline = self._deadline, self._new_deadline()
         cause = self.machine.cause_of_delay(next(filter(None, map(self._feeds.causes.get, awaited)), self._cause))
-        self.fail(ClusterUnavailable(f"no node accepts the subscription; last: {cause}"))
+        # An addition that has just asked a working node must not fail because the time of other topics is over.
+        late = [each for each in self._additions if each.earlier_deadline is not expired or self._lacks_node(each)]
+        self._fail(ClusterUnavailable(f"no node accepts the subscription; last: {cause}"), late)
         return self._deadline.at
 
     def recover(self, failure: Exception) -> None:
@@ -177,10 +184,12 @@ class Subscriber(Job):
                 feed.leave(self, topic)
         self.place(self._topics)
         is_missing = self._has_begun and not self.is_complete and self._feeds.broken is None
-        if is_missing and any(map(_is_local, self._topics)):
+        if is_missing and any(map(_may_match_events, self._topics)):
             self._has_gap, self._cause = True, "the primaries have changed"
 
-    def deliver(self, message: list[bytes]) -> None:
+    def deliver(self, message: list[bytes], address: Address) -> None:
+        if address != self._home and self.machine.clustered and _is_forwarded_to_all(message):
+            return
         if self._inbox_bytes > INBOX_BYTES:
             while self._inbox_bytes > INBOX_BYTES * 0.9:
                 self.take()
@@ -197,13 +206,13 @@ class Subscriber(Job):
         self.signal.notify()
 
     def fail(self, error: ClientError) -> None:
-        """Report an error that concerns all topics."""
-        self._report(copy.copy(error), [each for each in self._additions if each.error is None])
-        self._additions.clear()
+        """Report that a node for which the subscriber waits has rejected the client."""
+        self._fail(error, list(filter(self._lacks_node, self._additions)))
 
     def check_completion(self) -> None:
         if self.is_done:
             return
+        self._confirm_additions()
         is_placed = not self._unconfirmed and not self._feeds.awaited_by(self)
         self.is_complete = is_placed and (self._feeds.broken is None or not self._topics)
         if not self.is_complete:
@@ -220,6 +229,24 @@ class Subscriber(Job):
             self._has_gap = self._has_resumed = False
             self.add_gap(self._cause)
         self.signal.notify()
+
+    def _confirm_additions(self) -> None:
+        for addition in self._additions:
+            while addition.pending and self._is_settled(addition.pending[-1]):
+                addition.pending.pop()
+            if not addition.pending and not addition.is_confirmed:
+                addition.is_confirmed = True
+                self.signal.notify()
+
+    def _is_settled(self, topic: Topic) -> bool:
+        """Return whether the topic is confirmed at all its places, or has been removed."""
+        if (feeds := self._topics.get(topic)) is None:
+            return True
+        is_confirmed = bool(feeds) and self._unconfirmed.isdisjoint((feed, topic) for feed in feeds)
+        return is_confirmed and self._feeds.broken is None and not self._feeds.is_waiting(self, topic)
+
+    def _lacks_node(self, addition: Addition) -> bool:
+        return any(self._feeds.is_waiting(self, topic) for topic in addition.pending)
 
     # The places of the topics.
 
@@ -243,7 +270,7 @@ class Subscriber(Job):
     def _places(self, topics: Iterable[Topic]) -> dict[Address, dict[Topic, None]]:
         """Return the topics that belong on each node, which may have failed. NOWHERE has those without a node."""
         places: dict[Address, dict[Topic, None]] = {}
-        home = None
+        home, former_home = None, self._home
         for topic in topics:
             if _belongs_at_home(topic):
                 home = self._home = home or self._choose_home(topic)
@@ -252,6 +279,10 @@ class Subscriber(Job):
                 addresses = [self._primary_of(topic)]
             else:
                 addresses = list(self.machine.router.fetched.primaries)
+                if _matches_both_kinds(topic):
+                    home = self._home = home or self._choose_home(topic)
+                    # The new home has confirmed the topic long ago, so its next message is the first after the gap.
+                    self._has_resumed |= self._has_gap and home != former_home and self.machine.clustered
             for address in addresses or [NOWHERE]:
                 places.setdefault(address, {})[topic] = None
         return places
@@ -272,6 +303,10 @@ class Subscriber(Job):
     def _new_deadline(self) -> Deadline:
         return Deadline(self.machine.host.now(), self._timeout_s or self.machine.options.response_timeout_s)
 
+    def _fail(self, error: ClientError, additions: list[Addition]) -> None:
+        self._report(copy.copy(error), [each for each in additions if each.error is None])
+        self._additions = [each for each in self._additions if each not in additions]
+
     def _report(self, error: ClientError, additions: list[Addition]) -> None:
         if not additions:
             self.error = error
@@ -280,17 +315,22 @@ class Subscriber(Job):
         self.signal.notify()
 
 
-def _is_local(topic: Topic) -> bool:
-    return topic.name.startswith(_LOCAL_PREFIXES)
-
-
 def _belongs_at_home(topic: Topic) -> bool:
-    return topic.kind != SHARD_CHANNEL and not _is_local(topic)
+    return topic.kind != SHARD_CHANNEL and not _may_match_events(topic)
 
 
 def _may_match_events(topic: Topic) -> bool:
-    start = _WILDCARD.split(topic.name)[0]
-    return _is_local(topic) or (topic.kind == PATTERN and any(each.startswith(start) for each in _LOCAL_PREFIXES))
+    return topic.name.startswith(EVENT_CHANNELS) or (topic.kind == PATTERN and matches_events(topic.name))
+
+
+def _matches_both_kinds(topic: Topic) -> bool:
+    """Return whether a topic can get keyspace events and also published messages."""
+    return _may_match_events(topic) and not topic.name.startswith(EVENT_CHANNELS)
+
+
+def _is_forwarded_to_all(message: list[bytes]) -> bool:
+    """Return whether the subscriber gets this message once from each primary."""
+    return message[0] == b"pmessage" and matches_events(message[1]) and not message[2].startswith(EVENT_CHANNELS)
 
 
 def _size_bytes(message: list[bytes]) -> int:

@@ -120,7 +120,7 @@ class Subscription(Generic[V]):
         addition = Addition(topics)
         try:
             shell.apply_soon(subscriber.add, topics, addition)
-            self._wait(lambda: subscriber.is_complete or addition.error, math.inf)
+            self._wait(lambda: addition.is_confirmed or addition.error, math.inf)
         finally:
             shell.apply_soon(subscriber.abandon, addition)
         if addition.error is not None:
