@@ -1,18 +1,20 @@
-"""The typed commands that go to all primaries or to all nodes, and join their replies.
+"""The typed commands that go to all primaries or to all nodes, and join their replies, as `routes` says.
 
 They are not atomic. If one node fails, the call raises its error, and the other nodes may have run the command.
 """
 
-import random
 from abc import ABC, abstractmethod
-from collections.abc import Iterable
+from collections.abc import Mapping
+from datetime import UTC, datetime
 from typing import Any, Generic, Literal
 
 from trivet_client.arguments import Argument, encode_argument
-from trivet_client.commands.base import Key, Keys, V, flag, flags, listed, option, optional
+from trivet_client.commands.acl import as_log
+from trivet_client.commands.base import Key, Keys, V, Value, flag, flags, flatten, is_ok, listed, option, optional
 from trivet_client.commands.connections import ClientType
 from trivet_client.commands.conversions import as_str
 from trivet_client.commands.times import Duration, to_seconds
+from trivet_client.results import SlowCommand
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import as_dict
 
@@ -21,6 +23,10 @@ FlushMode = Literal["SYNC", "ASYNC"] | None
 
 class BroadcastCommands(ABC, Generic[V]):
     """These commands concern the whole cluster, so a client sends them to several nodes. A pipeline lacks them."""
+
+    @abstractmethod
+    async def _ask(self, *arguments: Argument) -> Any:
+        """Run a command on the nodes of its route, and return the joined reply."""
 
     @abstractmethod
     async def execute_on_primaries(self, *arguments: Argument) -> dict[Address, Any]:
@@ -32,83 +38,82 @@ class BroadcastCommands(ABC, Generic[V]):
 
     async def dbsize(self) -> int:
         """DBSIZE: return the number of keys on all primaries."""
-        return sum(await self._ask_primaries("DBSIZE"))
+        return int(await self._ask("DBSIZE"))
 
     async def keys(self, pattern: Key = "*") -> list[V]:
         """KEYS: return all matching keys of all primaries. Use it for small databases only."""
-        return _joined(await self._ask_primaries("KEYS", pattern))
+        return list(await self._ask("KEYS", pattern))
 
     async def randomkey(self) -> V | None:
         """RANDOMKEY: return a random key, or None if there are no keys."""
-        keys = [key for key in await self._ask_primaries("RANDOMKEY") if key is not None]
-        return random.choice(keys) if keys else None
+        key: V | None = await self._ask("RANDOMKEY")
+        return key
 
     async def flushall(self, asynchronous: bool = False) -> None:
         """FLUSHALL: remove the keys of all databases. With `asynchronous`, the nodes free the memory later."""
-        await self.execute_on_primaries("FLUSHALL", *flag("ASYNC", asynchronous))
+        await self._ask("FLUSHALL", *flag("ASYNC", asynchronous))
 
     async def flushdb(self, asynchronous: bool = False) -> None:
         """FLUSHDB: flushall() for the client's database only."""
-        await self.execute_on_primaries("FLUSHDB", *flag("ASYNC", asynchronous))
+        await self._ask("FLUSHDB", *flag("ASYNC", asynchronous))
 
     async def cluster_countkeysinslot(self, slot: int) -> int:
         """CLUSTER COUNTKEYSINSLOT: count the slot's keys. While it moves, two primaries have some."""
-        return sum(await self._ask_primaries("CLUSTER", "COUNTKEYSINSLOT", slot))
+        return sum((await self.execute_on_primaries("CLUSTER", "COUNTKEYSINSLOT", slot)).values())
 
     async def cluster_get_keys_in_slot(self, slot: int, num_keys: int) -> list[V]:
         """CLUSTER GETKEYSINSLOT: return up to `num_keys` of the slot's keys."""
-        return _joined(await self._ask_primaries("CLUSTER", "GETKEYSINSLOT", slot, num_keys))[:num_keys]
+        replies = await self.execute_on_primaries("CLUSTER", "GETKEYSINSLOT", slot, num_keys)
+        return list(dict.fromkeys(key for keys in replies.values() for key in keys))[:num_keys]
 
     async def script_load(self, script: bytes | str) -> str:
         """SCRIPT LOAD: give all primaries a script, and return its hash for evalsha()."""
-        hashes = await self._ask_primaries("SCRIPT", "LOAD", script)
-        return as_str(hashes[0])
+        return as_str(await self._ask("SCRIPT", "LOAD", script))
 
     async def script_exists(self, *hashes: bytes | str) -> list[bool]:
         """SCRIPT EXISTS: return for each hash whether all primaries have its script."""
-        replies = await self._ask_primaries("SCRIPT", "EXISTS", *hashes)
-        return [all(answers) for answers in zip(*replies, strict=True)]
+        return list(map(bool, await self._ask("SCRIPT", "EXISTS", *hashes)))
 
     async def script_flush(self, sync_type: FlushMode = None) -> None:
         """SCRIPT FLUSH: make all nodes forget their scripts."""
-        await self.execute_on_nodes("SCRIPT", "FLUSH", *optional(sync_type))
+        await self._ask("SCRIPT", "FLUSH", *optional(sync_type))
 
     async def function_load(self, code: bytes | str, replace: bool = False) -> V:
         """FUNCTION LOAD: give all shards a library, and return its name."""
-        names: list[V] = await self._ask_primaries("FUNCTION", "LOAD", *flag("REPLACE", replace), code)
-        return names[0]
+        name: V = await self._ask("FUNCTION", "LOAD", *flag("REPLACE", replace), code)
+        return name
 
     async def function_delete(self, library: Key) -> None:
         """FUNCTION DELETE: remove a library from all shards."""
-        await self.execute_on_primaries("FUNCTION", "DELETE", library)
+        await self._ask("FUNCTION", "DELETE", library)
 
     async def function_flush(self, mode: FlushMode = None) -> None:
         """FUNCTION FLUSH: remove all libraries from all shards."""
-        await self.execute_on_primaries("FUNCTION", "FLUSH", *optional(mode))
+        await self._ask("FUNCTION", "FLUSH", *optional(mode))
 
     async def function_restore(self, payload: bytes, policy: Literal["APPEND", "REPLACE", "FLUSH"] = "APPEND") -> None:
         """FUNCTION RESTORE: give all shards the libraries from function_dump(). APPEND refuses names that exist."""
-        await self.execute_on_primaries("FUNCTION", "RESTORE", payload, policy)
+        await self._ask("FUNCTION", "RESTORE", payload, policy)
 
     async def pubsub_channels(self, pattern: Key = "*") -> list[V]:
         """PUBSUB CHANNELS: return the matching channels that have a subscriber on any node."""
-        return _joined(await self._ask_nodes("PUBSUB", "CHANNELS", pattern))
+        return list(await self._ask("PUBSUB", "CHANNELS", pattern))
 
     async def pubsub_shardchannels(self, pattern: Key = "*") -> list[V]:
         """PUBSUB SHARDCHANNELS: pubsub_channels() for shard channels."""
-        return _joined(await self._ask_nodes("PUBSUB", "SHARDCHANNELS", pattern))
+        return list(await self._ask("PUBSUB", "SHARDCHANNELS", pattern))
 
     async def pubsub_numsub(self, *channels: Key) -> dict[V, int]:
         """PUBSUB NUMSUB: count each channel's subscribers on all nodes, without those of patterns."""
-        return _summed(await self._ask_nodes("PUBSUB", "NUMSUB", *channels))
+        return as_dict(await self._ask("PUBSUB", "NUMSUB", *channels))
 
     async def pubsub_shardnumsub(self, *channels: Key) -> dict[V, int]:
         """PUBSUB SHARDNUMSUB: pubsub_numsub() for shard channels."""
-        return _summed(await self._ask_nodes("PUBSUB", "SHARDNUMSUB", *channels))
+        return as_dict(await self._ask("PUBSUB", "SHARDNUMSUB", *channels))
 
     async def pubsub_numpat(self) -> int:
         """PUBSUB NUMPAT: count the patterns with subscribers. A pattern counts once for each node that has it."""
-        return sum(await self._ask_nodes("PUBSUB", "NUMPAT"))
+        return int(await self._ask("PUBSUB", "NUMPAT"))
 
     async def acl_setuser(
         self,
@@ -137,15 +142,19 @@ class BroadcastCommands(ABC, Generic[V]):
         words += [_signed(each, b"+", b"-") for each in _encoded(commands)]
         words += [each if each.startswith((b"~", b"%")) else b"~" + each for each in _encoded(keys)]
         words += [b"&" + each for each in _encoded(channels)]
-        await self.execute_on_nodes("ACL", "SETUSER", username, *words, *rules)
+        await self._ask("ACL", "SETUSER", username, *words, *rules)
 
     async def acl_deluser(self, *usernames: Key) -> int:
         """ACL DELUSER: remove the users from all nodes, and return the most that a node had of them."""
-        return int(max(await self._ask_nodes("ACL", "DELUSER", *usernames)))
+        return int(await self._ask("ACL", "DELUSER", *usernames))
+
+    async def acl_log(self, count: int | None = None) -> list[dict[str, Any]]:
+        """ACL LOG: return the latest refused commands and logins of all nodes, the newest first."""
+        return as_log(await self._ask("ACL", "LOG", *optional(count)))
 
     async def acl_log_reset(self) -> None:
         """ACL LOG RESET: empty the log of acl_log() on all nodes."""
-        await self.execute_on_nodes("ACL", "LOG", "RESET")
+        await self._ask("ACL", "LOG", "RESET")
 
     async def client_kill_filter(
         self,
@@ -162,46 +171,44 @@ class BroadcastCommands(ABC, Generic[V]):
         """
         filters = option("TYPE", _type) + option("ADDR", addr) + option("LADDR", laddr) + option("USER", user)
         filters += option("MAXAGE", None if maxage is None else to_seconds(maxage))
-        return sum(await self._ask_nodes("CLIENT", "KILL", *filters))
+        return int(await self._ask("CLIENT", "KILL", *filters))
+
+    async def config_set(self, settings: Mapping[str, Value] | str, *more: Value) -> bool:
+        """CONFIG SET: change settings of all nodes. Pass a mapping, or names and values in turn."""
+        words = flatten(settings) if isinstance(settings, Mapping) else [settings]
+        return is_ok(await self._ask("CONFIG", "SET", *words, *more))
 
     async def config_resetstat(self) -> None:
         """CONFIG RESETSTAT: set the counters of INFO to 0 on all nodes."""
-        await self.execute_on_nodes("CONFIG", "RESETSTAT")
+        await self._ask("CONFIG", "RESETSTAT")
+
+    async def slowlog_get(self, num: int | None = None) -> list[SlowCommand[V]]:
+        """SLOWLOG GET: return the last `num` slow commands of all nodes (default 10, -1: all), the newest first."""
+        return [SlowCommand(*each[:6]) for each in await self._ask("SLOWLOG", "GET", *optional(num))]
+
+    async def slowlog_len(self) -> int:
+        """SLOWLOG LEN: count the entries of the slow logs of all nodes."""
+        return int(await self._ask("SLOWLOG", "LEN"))
 
     async def slowlog_reset(self) -> None:
         """SLOWLOG RESET: empty the slow log of all nodes."""
-        await self.execute_on_nodes("SLOWLOG", "RESET")
+        await self._ask("SLOWLOG", "RESET")
+
+    async def lastsave(self) -> datetime:
+        """LASTSAVE: return the time since which each primary has saved a snapshot or has started."""
+        return datetime.fromtimestamp(await self._ask("LASTSAVE"), UTC)
 
     async def save(self) -> None:
         """SAVE: let all primaries write a snapshot. They serve nobody until it is complete."""
-        await self.execute_on_primaries("SAVE")
+        await self._ask("SAVE")
 
     async def bgsave(self, schedule: bool = True) -> None:
         """BGSAVE: let all primaries start a snapshot. With `schedule`, it follows a running bgrewriteaof()."""
-        await self.execute_on_primaries("BGSAVE", *flag("SCHEDULE", schedule))
+        await self._ask("BGSAVE", *flag("SCHEDULE", schedule))
 
     async def bgrewriteaof(self) -> None:
         """BGREWRITEAOF: let all primaries start to compact their append-only files."""
-        await self.execute_on_primaries("BGREWRITEAOF")
-
-    async def _ask_primaries(self, *arguments: Argument) -> list[Any]:
-        return list((await self.execute_on_primaries(*arguments)).values())
-
-    async def _ask_nodes(self, *arguments: Argument) -> list[Any]:
-        return list((await self.execute_on_nodes(*arguments)).values())
-
-
-def _joined(replies: Iterable[list[Any]]) -> list[Any]:
-    """Return the items of all replies, each once."""
-    return list(dict.fromkeys(item for reply in replies for item in reply))
-
-
-def _summed(replies: Iterable[Any]) -> dict[Any, int]:
-    sums: dict[Any, int] = {}
-    for reply in replies:
-        for name, count in as_dict(reply).items():
-            sums[name] = sums.get(name, 0) + count
-    return sums
+        await self._ask("BGREWRITEAOF")
 
 
 def _encoded(values: Keys) -> list[bytes]:

@@ -39,6 +39,7 @@ from trivet_client.options import AddressLike, OptionArguments, Options, RetryLo
 from trivet_client.pipeline import Pipeline
 from trivet_client.porting import advise
 from trivet_client.replies import as_text
+from trivet_client.routes import Reach, route_of
 from trivet_client.scans import Scans
 from trivet_client.scripts import Script
 from trivet_client.slots import key_slot
@@ -254,6 +255,12 @@ class BaseClient(BroadcastCommands[V], AcrossSlots[V], Scans[V], Cursors[V]):
             raise ClusterUnavailable(f"{address or 'connection'}: {describe(error)}") from error
         async with connection:
             yield connection
+
+    async def _ask(self, *arguments: Argument) -> Any:
+        words, client = [encode_argument(each) for each in arguments], self.as_bytes()
+        route = route_of(words)
+        replies = await (client.execute_on_nodes if route.reach is Reach.NODES else client.execute_on_primaries)(*words)
+        return self._decode(route.join(list(replies.values()), words))
 
     async def _replies_by_node(self, calls: Sequence[Call]) -> dict[Address, Any]:
         await self._dispatcher.run(calls)

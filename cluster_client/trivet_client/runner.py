@@ -9,6 +9,7 @@ from trivet_client.commands.base import V, unchanged
 from trivet_client.dispatcher import Dispatcher
 from trivet_client.errors import CrossSlotError
 from trivet_client.porting import as_in_redis_py
+from trivet_client.routes import cursor_slot
 from trivet_wire.reply_reader import Reply
 
 T = TypeVar("T")
@@ -29,6 +30,8 @@ class Runner(Commands[V]):
         if not self._dispatcher.calls.table.describes(name):
             await self._dispatcher.learn(name)
             call = self._dispatcher.calls.call(arguments)
+        if call.waits_for_index and (slot := cursor_slot(call.arguments)) is not None:
+            call.slot, call.primary_only = slot, True
         reply = await self._dispatcher.reply(call)
         return reply if call.is_binary else self._decode(reply)
 

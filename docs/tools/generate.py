@@ -7,7 +7,7 @@ from typing import Final
 # In this order, because the client and the tools import the facts, and the pages describe them.
 _PARTS: Final = {
     "commands": ("docs.tools.command_facts", "docs.tools.commands_page"),
-    "client": ("cluster_client.generate", "docs.tools.api_pages"),
+    "client": ("cluster_client.generate", "docs.tools.api_pages", "docs.tools.routes_page"),
     "settings": ("docs.tools.settings_page",),
     "faults": ("docs.tools.faults_page",),
     "command-line": ("docs.tools.command_line_page",),

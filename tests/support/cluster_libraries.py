@@ -81,7 +81,8 @@ def tasks():
 
 
 def regions():
-    arguments = {"connection_pool": ConnectionPool.from_url(URL), "distributed_lock": True, "thread_local_lock": False}
+    pool = ConnectionPool.from_url(URL, split_transactions=True)
+    arguments = {"connection_pool": pool, "distributed_lock": True, "thread_local_lock": False}
     region = dogpile.cache.make_region().configure("dogpile.cache.redis", arguments=arguments)
     for turn in itertools.count(1):
         assert region.get_or_create_multi(NAMES, lambda *names, turn=turn: [turn] * len(names)) == [turn] * len(NAMES)

@@ -41,7 +41,7 @@ class AclCommands(CommandRunner[V]):
 
     def acl_log(self, count: int | None = None) -> Result[list[dict[str, Any]]]:
         """ACL LOG: return the latest refused commands and logins, the newest first."""
-        return self._run(_log, "ACL", "LOG", *optional(count))
+        return self._run(as_log, "ACL", "LOG", *optional(count))
 
 
 def _user(reply: Reply) -> User[Any] | None:
@@ -52,5 +52,5 @@ def _user(reply: Reply) -> User[Any] | None:
     return User(set(user["flags"]), user["passwords"], user["commands"], user["keys"], user["channels"], selectors)
 
 
-def _log(reply: Reply) -> list[dict[str, Any]]:
+def as_log(reply: Reply) -> list[dict[str, Any]]:
     return [entry | {"age-seconds": float(entry["age-seconds"])} for entry in map(as_record, reply)]

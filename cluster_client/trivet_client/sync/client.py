@@ -34,6 +34,7 @@ from trivet_client.events import Gap
 from trivet_client.options import AddressLike, OptionArguments, Options, RetryLost, as_address, as_addresses, as_options
 from trivet_client.porting import advise
 from trivet_client.replies import as_text
+from trivet_client.routes import Reach, route_of
 from trivet_client.slots import key_slot
 from trivet_client.sync.across_slots import AcrossSlots
 from trivet_client.sync.broadcast import BroadcastCommands
@@ -253,6 +254,12 @@ class BaseClient(BroadcastCommands[V], AcrossSlots[V], Scans[V], Cursors[V]):
             raise ClusterUnavailable(f"{address or 'connection'}: {describe(error)}") from error
         with connection:
             yield connection
+
+    def _ask(self, *arguments: Argument) -> Any:
+        words, client = [encode_argument(each) for each in arguments], self.as_bytes()
+        route = route_of(words)
+        replies = (client.execute_on_nodes if route.reach is Reach.NODES else client.execute_on_primaries)(*words)
+        return self._decode(route.join(list(replies.values()), words))
 
     def _replies_by_node(self, calls: Sequence[Call]) -> dict[Address, Any]:
         self._dispatcher.run(calls)

@@ -9,6 +9,7 @@ from trivet_client.commands.base import V, unchanged
 from trivet_client.commands.blocking import BlockingCommands
 from trivet_client.errors import CrossSlotError
 from trivet_client.porting import as_in_redis_py
+from trivet_client.routes import cursor_slot
 from trivet_client.sync.dispatcher import Dispatcher
 from trivet_wire.reply_reader import Reply
 
@@ -30,6 +31,8 @@ class Runner(BlockingCommands[V]):
         if not self._dispatcher.calls.table.describes(name):
             self._dispatcher.learn(name)
             call = self._dispatcher.calls.call(arguments)
+        if call.waits_for_index and (slot := cursor_slot(call.arguments)) is not None:
+            call.slot, call.primary_only = slot, True
         reply = self._dispatcher.reply(call)
         return reply if call.is_binary else self._decode(reply)
 
