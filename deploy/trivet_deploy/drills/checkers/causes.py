@@ -135,9 +135,10 @@ CAUSES: Final = {
     ),
     "hangs": Cause(
         "requests wait for Redis",
-        "Set timeouts, and limit retries.",
+        "Limit timeouts and retries (retry_timeout_s).",
         "its requests keep waiting while Redis is away",
-        "Give the client timeouts for connecting and for reading, and limit its retries and its queue of commands.",
+        "A timeout limits only one attempt, so also limit the client's retries and its queue of commands. In Trivet's "
+        "client and its classes for redis-py, lower retry_timeout_s. In redis-py, set socket_timeout and retry.",
     ),
     "queue": Cause(
         "requests queue up",

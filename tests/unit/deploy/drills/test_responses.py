@@ -118,7 +118,10 @@ def test_headlines_sort_the_worst_failure_first():
     headlines = sorted((each.headline for each in reversed(drills)), key=lambda each: each.severity)
     harms = ["exited", "not back", "check failed", "hung for 10+ s", "160 errors", "not judged"]
     assert [each.harm for each in headlines] == harms
-    assert (headlines[3].cause, headlines[3].remedy) == ("requests wait for Redis", "Set timeouts, and limit retries.")
+    assert (headlines[3].cause, headlines[3].remedy) == (
+        "requests wait for Redis",
+        "Limit timeouts and retries (retry_timeout_s).",
+    )
     assert drill({}).headline is None
 
 

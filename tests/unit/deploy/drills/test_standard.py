@@ -75,7 +75,7 @@ def test_the_last_screen_has_a_row_for_each_failure_with_the_worst_first(monkeyp
     assert [row[:2] for row in rows] == [
         [*pair] for pair in zip(WORST_FIRST, ["exited", "check failed", "hung for 10+ s"], strict=True)
     ]
-    assert rows[2][2:] == ["requests wait for Redis", "Set timeouts, and limit retries."]
+    assert rows[2][2:] == ["requests wait for Redis", "Limit timeouts and retries (retry_timeout_s)."]
     assert ("likely cause: " in result.output) == bool(verbose)
     assert verbose or len(result.output.splitlines()) <= 14
     assert "one address" in result.output
