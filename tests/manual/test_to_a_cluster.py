@@ -16,7 +16,7 @@ pytestmark = pytest.mark.long
 
 (ON_A_CLUSTER,) = examples("docs/to-a-cluster.md", "sh", "2. Change the import, and add hash tags")
 (DIFF,) = examples("docs/to-a-cluster.md", "diff")
-NEW_IMPORT, HASH_TAGS = re.findall(r"(?m)^-(.*)\n\+(.*)", DIFF)
+NEW_IMPORT, TIMEOUT, HASH_TAGS = re.findall(r"(?m)^-(.*)\n\+(.*)", DIFF)
 
 
 @pytest.fixture
@@ -43,7 +43,7 @@ def test_lint_has_the_findings_of_the_page(shell):
 
 
 def test_the_changed_example_passes_on_a_cluster(shell):
-    change(shell, NEW_IMPORT, HASH_TAGS)
+    change(shell, NEW_IMPORT, TIMEOUT, HASH_TAGS)
     assert shell.run(ON_A_CLUSTER).count("2 passed") == 2
 
 
@@ -55,9 +55,9 @@ def test_one_change_is_not_enough(shell, only):
 
 
 @pytest.mark.release
-def test_the_changed_example_passes_the_drill(shell):
-    change(shell, NEW_IMPORT, HASH_TAGS)
-    (command,) = examples("docs/to-a-cluster.md", "sh", "3. Drill it")
+@pytest.mark.parametrize("command", examples("docs/to-a-cluster.md", "sh", "3. Drill it"), ids=["kill", "standard"])
+def test_the_changed_example_passes_the_drill(shell, command):
+    change(shell, NEW_IMPORT, TIMEOUT, HASH_TAGS)
     assert "passed" in shell.run(command)
 
 

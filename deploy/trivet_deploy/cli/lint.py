@@ -19,6 +19,7 @@ from trivet_deploy.cli.run import run_command
 from trivet_deploy.cli.server_options import ServerChoice, server_option
 from trivet_deploy.lint.linter import Linter
 from trivet_deploy.lint.report import EXIT_STATUS, Report
+from trivet_deploy.lint.rules import Client
 from trivet_deploy.lint.watch import Watch
 from trivet_deploy.signals import interrupt_delayed, start_without_signals
 from trivet_deploy.tables import echo
@@ -44,6 +45,8 @@ _COST: Final = (
     help="Accept the findings of a rule: all, those of a command, as in one-shard:SCAN, or those whose keys all match "
     "such patterns, as in cross-slot-command:cache:*. Repeatable.",
 )
+@click.option("--classes", is_flag=True, help="All clients use trivet_client.redis_py. Accept what it handles.")
+@click.option("--split-transactions", is_flag=True, help="As --classes, for clients with split_transactions=True.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON. The output of COMMAND then goes to standard error.")
 @server_option
 @click.option("--port", type=click.IntRange(0, 65535), help="Port of the temporary node.  [default: a free one]")
@@ -62,9 +65,10 @@ def lint(context: click.Context, /, *, command: tuple[str, ...], address: str | 
     missed some, and 4 if COMMAND has failed.
     """
     seconds, ignored, as_json = map(options.pop, ("seconds", "ignored", "as_json"))
+    client = Client.chosen(options.pop("classes"), options.pop("split_transactions"))
     _check_options(context, bool(command), address is not None)
     try:
-        linter = Linter(report := Report(), ignored)
+        linter = Linter(report := Report(), ignored, client)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--ignore") from error
     choice = ServerChoice(**{name: options.pop(name) for name in _ONLY_WITH_COMMAND})

@@ -24,6 +24,7 @@ from trivet_deploy.lint.rules import (
     SENTINEL_CHANNEL,
     UNSEEN,
     Case,
+    Client,
     Request,
     Rule,
     hashed_part,
@@ -42,10 +43,12 @@ _HOT_CALLS_MIN: Final = 100
 class Linter:
     """Judges the calls of one server, and adds its findings to `report`, with the name in `test`.
 
-    Each of `ignored` is RULE, RULE:COMMAND or RULE:PATTERN. Raises ValueError for an unknown rule.
+    Each of `ignored` is RULE, RULE:COMMAND or RULE:PATTERN. Raises ValueError for an unknown rule. What `client`
+    handles is no finding.
     """
 
-    def __init__(self, report: Report, ignored: Iterable[str] = ()) -> None:
+    def __init__(self, report: Report, ignored: Iterable[str] = (), client: Client = Client.ANY) -> None:
+        self._client = client
         self.report = report
         self.test: str | None = None
         self._ignored: dict[str, list[str]] = defaultdict(list)
@@ -161,7 +164,8 @@ class Linter:
     def _judge(self, request: Request, count: int = 1) -> None:
         for rule in RULES:
             for case in rule.find(request):
-                self._add(rule, case, request.test, count)
+                if case.handled_by is None or case.handled_by > self._client:
+                    self._add(rule, case, request.test, count)
 
     def _add(self, rule: Rule, case: Case, test: str | None, count: int = 1) -> None:
         if self._is_ignored(rule, case):

@@ -7,6 +7,7 @@ A rule is one function and one row in RULES. The function yields each case that 
 rules appear in JSON and after `--ignore`.
 """
 
+import enum
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
@@ -14,8 +15,8 @@ from typing import Final
 
 import attrs
 
+from trivet_client.routes import EVENT_CHANNELS, SPLITS, Reach, Route, matches_events, name_and_route
 from trivet_deploy.lint.calls import PLACES, SCRIPTS, Call, shown
-from trivet_wire.glob import glob_match
 from trivet_wire.slots import key_slot
 
 REFUSED: Final = "refused"
@@ -24,38 +25,33 @@ UNCHECKED: Final = "unchecked"
 WARNING: Final = "warning"
 
 _CLIENT: Final = "trivet_client.redis_py.Redis"
-_SPLIT_BY_SLOT: Final = frozenset([b"mget", b"mset", b"del", b"unlink", b"exists", b"touch"])
-_TO_ALL: Final = f"Send it to each primary, as {_CLIENT} does."
-_ASK_ALL: Final = "Ask each node, and add up the replies."
-_TELL_ALL: Final = "Send it to each node."
 # MONITOR does not show these, but INFO counts them. Tools send further ones all the time, such as CONFIG GET.
 HIDDEN: Final = (
     *("acl|deluser", "acl|load", "acl|setuser", "config|rewrite", "config|set"),
     *("bgrewriteaof", "bgsave", "save", "client|kill", "client|pause", "client|unblock"),
 )
-# The remedies for the commands that concern only the node that gets them.
-_OF_ONE_NODE: Final = {
-    name.encode(): remedy
-    for names, remedy in [
-        ("scan keys dbsize flushdb flushall function|load function|delete function|flush function|restore", _TO_ALL),
-        ("randomkey", "Choose a primary by its number of keys, and send it there."),
-        ("wait waitaof", "Use synchronous replication, or wait() of a Trivet pipeline."),
-        ("pubsub|channels pubsub|numsub pubsub|numpat pubsub|shardchannels pubsub|shardnumsub", _ASK_ALL),
-        ("info|keyspace lastsave memory|stats function|stats", _ASK_ALL),
-        (f"script|flush script|kill function|kill memory|purge {' '.join(HIDDEN)}", _TELL_ALL),
-    ]
-    for name in names.split()
-}
+# Clients load a missing script again, and tools send the others all the time. So these are no findings on their own.
+_ROUTINE: Final = frozenset(["SCRIPT LOAD", "SCRIPT EXISTS", "INFO", "CLIENT LIST", "CLUSTER", "SENTINEL", "HOTKEYS"])
 SENTINEL_CHANNEL: Final = b"__sentinel__:hello"
 _TAG: Final = re.compile(rb"[^{]*\{([^}]+)\}")
 _PART: Final = re.compile(rb"([:/.|{}#=,@ ]+)")
 _GLOB: Final = re.compile(rb"[*?[\\]")
 _NO_CLUSTER: Final = re.compile(rb"\A#!.*\bflags=\S*no-cluster|\A#!(?s:.*)\bflags\s*=\s*\{[^}]*no-cluster")
-_NOTIFICATIONS: Final = (b"__keyspace@", b"__keyevent@")
 _INVALIDATIONS: Final = b"__redis__:invalidate"
 _CALLS_SHOWN: Final = 6
-_NAME_BYTES_MAX: Final = 20
-_PATTERN_BYTES_MAX: Final = 100
+
+
+class Client(enum.IntEnum):
+    """What the program talks through. Each handles the cases of those before it."""
+
+    ANY = 0
+    CLASSES = 1
+    # The classes with `split_transactions`.
+    SPLITTING_CLASSES = 2
+
+    @classmethod
+    def chosen(cls, classes: bool, split_transactions: bool) -> "Client":
+        return cls.SPLITTING_CLASSES if split_transactions else cls.CLASSES if classes else cls.ANY
 
 
 @attrs.define
@@ -86,6 +82,8 @@ class Case:
     keys: Sequence[bytes]
     example: str
     remedy: str
+    # The first client with which this case is no obstacle, or None.
+    handled_by: Client | None = None
 
 
 @attrs.frozen
@@ -119,34 +117,41 @@ def _tag_advice(keys: Sequence[bytes]) -> str:
     return f"Give the keys one hash tag, as in {' and '.join(tagged)}{price}."
 
 
-def _whole(request: Request, advice: str = "") -> Case:
+def _whole(request: Request, advice: str = "", handled_by: Client | None = None) -> Case:
     """Return a case for all keys of a request. The examples begin with two keys that do not belong together."""
     first = request.keys[0]
     other = next(key for key in request.keys if hashed_part(key) != hashed_part(first))
     remedy = f"{_tag_advice([first, other, *request.keys])} {advice}".strip()
     if not request.is_transaction:
-        return Case(request.calls[0].title, request.keys, request.calls[0].example, remedy)
+        return Case(request.calls[0].title, request.keys, request.calls[0].example, remedy, handled_by)
     calls = list(request.calls)
     if len(calls) > _CALLS_SHOWN:
         calls = [call for call in calls if first in call.keys][:1] + [call for call in calls if other in call.keys][:1]
     examples = [call.example for call in calls] + ["..."] * (len(calls) < len(request.calls))
-    return Case("MULTI", request.keys, "; ".join(examples), remedy)
+    return Case("MULTI", request.keys, "; ".join(examples), remedy, handled_by)
 
 
 def _cross_slot_command(request: Request) -> Iterator[Case]:
     if len(request.slots) > 1 and not request.is_transaction and (name := request.calls[0].name) not in SCRIPTS:
-        advice = f"Or use {_CLIENT}, which splits this command by slot. The parts are not atomic together."
-        yield _whole(request, advice if name in _SPLIT_BY_SLOT else "")
+        if (split := SPLITS.get(name.upper())) is None:
+            yield _whole(request)
+        elif split.needs_consent:
+            advice = f"If it need not be atomic, {_CLIENT} with split_transactions=True runs it once for each slot."
+            yield _whole(request, advice, Client.SPLITTING_CLASSES)
+        else:
+            advice = f"Or use {_CLIENT}, which splits this command by slot. The parts are not atomic together."
+            yield _whole(request, advice, Client.CLASSES)
 
 
 def _cross_slot_transaction(request: Request) -> Iterator[Case]:
     if len(request.slots) > 1 and request.is_transaction:
         advice = f"If it need not be atomic, {_CLIENT} with split_transactions=True runs one transaction for each slot."
-        yield _whole(request, advice if all(map(_can_run_apart, request.calls)) else "")
+        can_split = all(map(_can_run_apart, request.calls))
+        yield _whole(request, advice, Client.SPLITTING_CLASSES) if can_split else _whole(request)
 
 
 def _can_run_apart(call: Call) -> bool:
-    return call.name != b"watch" and (call.name in _SPLIT_BY_SLOT or len(set(map(key_slot, call.keys))) <= 1)
+    return call.name != b"watch" and (call.name.upper() in SPLITS or len(set(map(key_slot, call.keys))) <= 1)
 
 
 def _cross_slot_script(request: Request) -> Iterator[Case]:
@@ -161,6 +166,14 @@ def _undeclared_key(request: Request) -> Iterator[Case]:
             remedy = "Pass the script's keys in KEYS, and give them one hash tag."
             if request.keys:
                 remedy = _tag_advice([request.keys[0], *keys])
+            yield Case(script.title, keys, f"{script.example} runs {call.example}", remedy)
+
+
+def _built_key(request: Request) -> Iterator[Case]:
+    # The keys in other slots belong to the rule undeclared-key.
+    remedy = "Pass each key in KEYS. A client adds its prefix of keys only to those, and a cluster checks only those."
+    for script, call in request.inner:
+        if keys := [key for key in call.keys if key not in script.keys and key_slot(key) in request.slots]:
             yield Case(script.title, keys, f"{script.example} runs {call.example}", remedy)
 
 
@@ -205,28 +218,35 @@ def _sort_patterns(words: Sequence[bytes]) -> Iterator[tuple[str, bytes]]:
             yield option.upper().decode(), value
 
 
-def _of_one_node(call: Call) -> Case | None:
-    # INFO takes its sections in any order.
-    options = call.words[1:] if call.name == b"info" else call.words[1:2]
-    for name in (call.name, *(call.name + b"|" + word.lower() for word in options if len(word) < _NAME_BYTES_MAX)):
-        if remedy := _OF_ONE_NODE.get(name):
-            title = name.replace(b"|", b" ").upper().decode()
-            words = {b"keys": [b"match", *call.words[1:]], b"scan": call.words[2:]}.get(name, ())
-            patterns = [value for word, value in pairwise(words) if word.lower() == b"match"][:1]
-            return Case(title, patterns, " ".join([title, *map(shown, patterns)]), remedy)
-    return None
+def _of_one_node(call: Call) -> tuple[Case, Route] | None:
+    """Return a case if the client's table says that one node cannot answer for a cluster."""
+    if call.keys or (found := name_and_route(call.words)) is None:
+        return None
+    title, route = found
+    if title == "INFO" and b"keyspace" in map(bytes.lower, call.words):
+        title = "INFO KEYSPACE"
+    if title in _ROUTINE or route.reach in (Reach.ANY, Reach.SAME, Reach.CONNECTION) or call.name == b"swapdb":
+        return None
+    words = {b"keys": [b"match", *call.words[1:]], b"scan": call.words[2:]}.get(call.name, ())
+    patterns = [value for word, value in pairwise(words) if word.lower() == b"match"][:1]
+    example = " ".join([title, *map(shown, patterns)])
+    if route.reach is Reach.REFUSED:
+        return Case(title, patterns, example, route.note), route
+    return Case(title, patterns, example, f"Send it to {route.reach.value}, as {_CLIENT} does.", Client.CLASSES), route
 
 
 def _one_shard(request: Request) -> Iterable[Case]:
-    return () if request.has_multi else filter(None, map(_of_one_node, request.calls))
+    return () if request.has_multi else [case for case, _ in filter(None, map(_of_one_node, request.calls))]
 
 
 def _nested_one_shard(request: Request) -> Iterator[Case]:
     queued = [("MULTI", call) for call in request.calls] if request.has_multi else []
     for outer, call in [*queued, *((script.title, call) for script, call in request.inner)]:
-        if case := _of_one_node(call):
-            remedy = "No client can send it to the other shards from there. Send it on its own, to each primary."
-            yield Case(outer, case.keys, f"{outer} runs {case.example}", remedy)
+        if found := _of_one_node(call):
+            case, route = found
+            remedy = "It cannot reach the other shards from there. Send it on its own, to each primary."
+            handled_by = Client.SPLITTING_CLASSES if outer == "MULTI" and route.reach is Reach.PRIMARIES else None
+            yield Case(outer, case.keys, f"{outer} runs {case.example}", remedy, handled_by)
 
 
 def _publish_count(request: Request) -> Iterator[Case]:
@@ -242,22 +262,19 @@ def _unknown_command(request: Request) -> Iterator[Case]:
 
 
 def _keyspace_notifications(request: Request) -> Iterator[Case]:
-    remedy = "Subscribe at each primary, and again when the primaries change."
+    remedy = f"Subscribe at each primary, and again when the primaries change, as {_CLIENT} does."
     for call in request.calls:
         if call.name in (b"subscribe", b"psubscribe"):
             if channels := [each for each in call.words[1:] if _gets_notifications(each, call.name == b"psubscribe")]:
-                yield Case(call.title, channels, f"{call.title} {shown(channels[0])}", remedy)
+                handled_by = None if _INVALIDATIONS in channels else Client.CLASSES
+                yield Case(call.title, channels, f"{call.title} {shown(channels[0])}", remedy, handled_by)
         elif call.name == b"client" and {b"bcast", b"redirect"}.intersection(map(bytes.lower, call.words[3:])):
             advice = "Turn tracking on at each primary, with a connection for its invalidations."
             yield Case("CLIENT TRACKING", (), "CLIENT TRACKING ON ?", advice)
 
 
 def _gets_notifications(channel: bytes, is_pattern: bool) -> bool:
-    if not is_pattern:
-        return channel.startswith(_NOTIFICATIONS) or channel == _INVALIDATIONS
-    # After the fixed beginning come the names of keys, so any rest of the pattern can match.
-    beginnings = (channel[:end] for end in range(1, min(len(channel), _PATTERN_BYTES_MAX) + 1))
-    return any(glob_match(beginning, each) for beginning in beginnings for each in _NOTIFICATIONS)
+    return matches_events(channel) if is_pattern else channel.startswith(EVENT_CHANNELS) or channel == _INVALIDATIONS
 
 
 def _same_slot_by_chance(request: Request) -> Iterator[Case]:
@@ -282,6 +299,7 @@ RULES: Final = (
     Rule("keyspace-notifications", PARTIAL, "a node notifies only of its own keys", _keyspace_notifications),
     Rule("unknown-command", UNCHECKED, "lint does not know which arguments are keys", _unknown_command),
     UNSEEN,
+    Rule("built-key", WARNING, "a script uses a key that is not in its KEYS", _built_key, False),
     Rule("same-slot-by-chance", WARNING, "the keys share a slot, but no hash tag", _same_slot_by_chance),
     HOT_TAG,
 )

@@ -60,6 +60,10 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     text = "accept these findings of --trivet-lint, as `trivet lint --ignore` does. It can be repeated"
     group.addoption("--trivet-lint-ignore", action="append", metavar="RULE[:WHAT]", help=text)
     parser.addini("trivet_lint_ignore", text, type="linelist")
+    text = "let --trivet-lint accept what the classes of trivet_client.redis_py handle"
+    group.addoption("--trivet-lint-classes", action="store_true", help=text)
+    text = "as --trivet-lint-classes, for clients with split_transactions=True"
+    group.addoption("--trivet-lint-split-transactions", action="store_true", help=text)
     text = "let embedded servers use the real clock, also under freezegun, time-machine and mocks"
     group.addoption("--trivet-real-clock", action="store_true", help=text)
     parser.addini("trivet_real_clock", text, type="bool")

@@ -12,6 +12,7 @@ import pytest
 from trivet_client import Options
 from trivet_deploy.lint.linter import Linter
 from trivet_deploy.lint.report import Report
+from trivet_deploy.lint.rules import Client
 from trivet_deploy.lint.watch import Watch
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.contents import primaries_of
@@ -23,12 +24,19 @@ _OUTPUT = "trivet_lint"
 class Lint:
     """A plugin that watches the groups with these `names` among the `running` ones. Raises UsageError."""
 
-    def __init__(self, names: Sequence[str], running: Mapping[str, BreakableGroup], ignored: Sequence[str]) -> None:
+    def __init__(
+        self,
+        names: Sequence[str],
+        running: Mapping[str, BreakableGroup],
+        ignored: Sequence[str],
+        classes: bool,
+        splits: bool,
+    ) -> None:
         if not names:
             raise pytest.UsageError("--trivet-lint needs --trivet-at with a server that is not a cluster")
         self._report, self._running = Report(), running
         try:
-            self._linters = {name: Linter(self._report, ignored) for name in names}
+            self._linters = {name: Linter(self._report, ignored, Client.chosen(classes, splits)) for name in names}
         except ValueError as error:
             raise pytest.UsageError(f"--trivet-lint-ignore: {error}") from error
         self._watches: dict[str, Watch] = {}

@@ -110,7 +110,8 @@ class Servers:
         if self._lint is None and self._option("trivet_lint"):
             names = [name for name in self._names if self._is_fixed(name) and _fixture(name) != "trivet_cluster"]
             ignored = [*self.config.getini("trivet_lint_ignore"), *(self._option("trivet_lint_ignore") or ())]
-            self._lint = importlib.import_module(f"{__package__}.lint").Lint(names, self._running, ignored)
+            client = map(self._option, ("trivet_lint_classes", "trivet_lint_split_transactions"))
+            self._lint = importlib.import_module(f"{__package__}.lint").Lint(names, self._running, ignored, *client)
             self.config.pluginmanager.register(self._lint, "trivet-lint")
 
     def _unwatched(self) -> contextlib.AbstractContextManager[None]:

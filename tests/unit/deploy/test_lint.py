@@ -52,7 +52,7 @@ def found(story, *ignored):
         # The first connection has ended, and a new one has its address.
         *((f"WATCH a; {new}; MULTI; SET b 1; EXEC", "") for new in ("HELLO 3", "CLIENT SETINFO x y", "MULTI")),
         ("EVAL s 1 a; @lua GET b; @other EVAL t 1 b; @lua GET b", "undeclared-key"),
-        ("MULTI; EVAL s 0; @lua GET b; GET b; EXEC", ""),
+        ("MULTI; EVAL s 0; @lua GET b; GET b; EXEC", "built-key"),
         ("EVAL s 1 a; @lua MGET a b", "undeclared-key"),
         ("EVAL s 3 a b", ""),
         ("MSETEX 2 a 1 b 1", "cross-slot-command"),
