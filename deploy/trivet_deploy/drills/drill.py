@@ -31,7 +31,7 @@ _SCENARIO_TIMEOUT_S = 210.0
 _READ_TIMEOUT_S = 20.0
 _NAMED: OptionArguments = {"client_name": OWN_NAME}
 # The application can keep the servers so busy that a login takes longer than a client allows by default.
-_FINAL_OPTIONS: OptionArguments = _NAMED | {"connect_timeout_s": 5.0}
+_FINAL_OPTIONS: OptionArguments = _NAMED | {"retry_lost": "safe", "connect_timeout_s": 5.0}
 
 # Shows the drill until it is cancelled.
 Show = Callable[[Recorder], Awaitable[None]]

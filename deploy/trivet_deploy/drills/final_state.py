@@ -54,7 +54,7 @@ async def _check_slots(
     """Write `keys`, each of which stands for some slots. Leave only the slots with an error in `unserved_slots`."""
     for start in range(0, len(keys), _BATCH):
         batch = keys[start : start + _BATCH]
-        async with client.with_options(retry_lost="safe").pipeline() as pipeline:
+        async with client.pipeline() as pipeline:
             for key, _ in batch:
                 pipeline.set(key, b"served", ex=60)
             results = await pipeline.execute(raise_on_error=False)
