@@ -552,6 +552,28 @@ def test_close_ends_a_blocking_command(connect, trivet_server, in_pipeline):
     assert (other.rpush("jobs", "next"), other.llen("jobs"), r.lpop("jobs")) == (1, 1, b"next")
 
 
+def test_close_ends_a_command_that_is_still_connecting(connect, trivet_server):
+    is_asked, may_answer = threading.Event(), threading.Event()
+
+    class SlowProvider(redis.CredentialProvider):
+        def get_credentials(self):
+            is_asked.set()
+            assert may_answer.wait(DEADLINE_S)
+            return "ada", "secret"
+
+    r, other = connect(trivet_server.url, credential_provider=SlowProvider()), connect(trivet_server.url)
+    assert other.execute_command("ACL SETUSER", "ada", "on", ">secret", "+@all", "~*")
+    assert other.rpush("jobs", "next") == 1
+    with ThreadPoolExecutor(1) as pool:
+        popping = pool.submit(r.blpop, "jobs", 10)
+        assert is_asked.wait(DEADLINE_S)
+        r.aclose() if isinstance(r, Awaited) else r.close()
+        may_answer.set()
+        with pytest.raises(ClusterUnavailable, match="closed"):
+            popping.result()
+    assert other.llen("jobs") == 1
+
+
 def test_get_message_without_a_timeout_finds_a_message(connect, url):
     r = connect(url)
     pubsub = r.pubsub(ignore_subscribe_messages=True)

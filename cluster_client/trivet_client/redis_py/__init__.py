@@ -26,7 +26,7 @@ from trivet_client.redis_py import plans
 from trivet_client.redis_py.blocking.conversation import Conversation
 from trivet_client.redis_py.blocking.runner import KeyIteration
 from trivet_client.redis_py.blocking.sources import shared_dispatcher
-from trivet_client.redis_py.replies import NO_RETRY, ConnectionLost, converted, for_redis_py
+from trivet_client.redis_py.replies import NO_RETRY, ClusterUnavailable, ConnectionLost, converted, for_redis_py
 from trivet_client.redis_py.settings import SHARED, arguments_of_url, check_class, divide, settings_of, with_pool
 from trivet_client.sync.scans import DEFAULT_COUNT
 
@@ -54,6 +54,7 @@ class Connection(redis.Connection):
         self._settings = settings_of(ours, is_async=inspect.iscoroutinefunction(Connection.connect))
         self._first_attributes = {name: getattr(self, name, None) for name in SHARED}
         self._conversation: Conversation | None = None
+        self._disconnects = 0
 
     # A pool or a library may assign another.
     retry: Any = property(lambda _self: NO_RETRY, lambda _self, _value: None)
@@ -66,6 +67,7 @@ class Connection(redis.Connection):
         self._connected()
 
     def disconnect(self, *_arguments: Any, **_options: Any) -> None:
+        self._disconnects += 1
         conversation, self._conversation = self._conversation, None
         if conversation is not None:
             conversation.close()
@@ -115,10 +117,17 @@ class Connection(redis.Connection):
         attributes = {name: getattr(self, name, None) for name in SHARED}
         changes = {name: value for name, value in attributes.items() if value != self._first_attributes[name]}
         settings = self._settings.changed(changes) if changes else self._settings
+        disconnects = self._disconnects
         try:
-            conversation = self._conversation = Conversation(settings, shared_dispatcher(settings))
+            dispatcher = shared_dispatcher(settings)
         except ClientError as error:
             raise for_redis_py(error) from None
+        # Meanwhile, another thread or task may have closed or connected this connection.
+        if self._disconnects != disconnects:
+            raise ClusterUnavailable("the connection was closed")
+        if (conversation := self._conversation) is not None and not conversation.is_closed:
+            return conversation
+        conversation = self._conversation = Conversation(settings, dispatcher)
         # A PubSub subscribes again.
         for reference in list(self._connect_callbacks):
             if (callback := reference()) is not None:

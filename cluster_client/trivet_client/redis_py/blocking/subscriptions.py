@@ -97,7 +97,7 @@ class Subscriptions:
         shell, subscriber, addition = self._shell, self._subscriber, Addition(topics)
 
         def has_ended() -> bool:
-            return subscriber.is_complete or subscriber.is_done or addition.error is not None
+            return addition.is_confirmed or subscriber.is_done or addition.error is not None
 
         try:
             shell.apply(subscriber.add, topics, addition)
