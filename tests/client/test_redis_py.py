@@ -417,6 +417,13 @@ def test_a_pool_of_redis_py_cannot_drop_tls_silently(form):
     assert connection._settings.options.tls is not None
 
 
+def test_a_transaction_refuses_a_command_that_must_reach_the_replicas(connect, trivet_cluster):
+    r = connect(trivet_cluster.url, split_transactions=True)
+    with pytest.raises(redis.ResponseError, match="outside a transaction"):
+        r.pipeline().incr("a").acl_deluser("nobody").execute()
+    assert r.get("a") is None
+
+
 def test_a_password_that_is_no_text_is_refused():
     with pytest.raises(ValueError, match="utf-8"):
         redis_py.Redis(password=b"\xff\xfe")

@@ -59,9 +59,9 @@ class Runner:
             check_outcomes(calls)
         return await self.replies(commands, plans)
 
-    async def plan(self, commands: Sequence[Words], dispatcher: Dispatcher) -> list[Plan]:
+    async def plan(self, commands: Sequence[Words], dispatcher: Dispatcher, in_transaction: bool = False) -> list[Plan]:
         commands = [_without_mark(words) if words[0].upper() in _SCANS_OF_A_KEY else words for words in commands]
-        steps = plan_commands(cast(Any, dispatcher), commands, self.settings.splits_transactions)
+        steps = plan_commands(cast(Any, dispatcher), commands, self.settings.splits_transactions, in_transaction)
         result = None
         while True:
             try:

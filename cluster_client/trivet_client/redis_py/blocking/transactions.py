@@ -78,7 +78,7 @@ def execute(runner: Runner, commands: list[Words], watched: WatchedKeys | None) 
     dispatcher = runner.dispatcher
     if dispatcher.clustered and any(words[0].upper() == b"SCAN" for words in commands):
         raise ServerError("CROSSSLOT SCAN cannot be part of a transaction in a cluster")
-    plans = runner.plan(commands, dispatcher)
+    plans = runner.plan(commands, dispatcher, in_transaction=True)
     if not all(plan.calls for plan in plans):
         return Discarded(ErrorReply(_ABORTED), [plan.refusal() for plan in plans])
     parts = _parts(plans, dispatcher.clustered, watched.watch.call if watched else None)
