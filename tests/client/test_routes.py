@@ -86,7 +86,6 @@ def test_users_and_settings_change_on_all_nodes(cluster):
             assert on_each_node(cluster, "CONFIG", "GET", "slowlog-max-len") == [[b"slowlog-max-len", length]] * 6
 
 
-@pytest.mark.xfail(strict=True, reason="a transaction does not tell plan_commands() that it is one")
 def test_a_transaction_refuses_a_command_for_replicas(cluster):
     with connect(cluster, split_transactions=True) as r, pytest.raises(redis.ResponseError, match="outside a trans"):
         r.pipeline().acl_deluser("ada").execute()
@@ -153,7 +152,6 @@ def test_a_command_for_one_node_names_the_remedy(cluster, command, remedy):
         r.execute_command(*command.split())
 
 
-@pytest.mark.xfail(strict=True, reason="the classes still wait for all topics of a subscriber")
 def test_a_dead_shard_does_not_fail_the_subscription_to_another():
     servers = LocalCluster(replicas=0, sentinels=0, down_after_ms=60_000)
     with servers, redis_py.Redis.from_url(servers.url, retry_timeout_s=2) as r, r.pubsub() as rooms:
