@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import signal
+import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -126,13 +127,10 @@ def _watch_server(linter: Linter, address: str, seconds: float, connection: dict
 @contextlib.contextmanager
 def _without_suspension() -> Iterator[None]:
     """After Ctrl-Z, the server would keep all lines, and nothing would guard its memory."""
-    can_suspend = hasattr(signal, "SIGTSTP") and threading.current_thread() is threading.main_thread()
-    previous = signal.signal(signal.SIGTSTP, signal.SIG_IGN) if can_suspend else None
-    try:
+    with contextlib.ExitStack() as stack:
+        if sys.platform != "win32" and threading.current_thread() is threading.main_thread():
+            stack.callback(signal.signal, signal.SIGTSTP, signal.signal(signal.SIGTSTP, signal.SIG_IGN))
         yield
-    finally:
-        if previous is not None:
-            signal.signal(signal.SIGTSTP, previous)
 
 
 @contextlib.contextmanager
