@@ -10,13 +10,14 @@ import trio
 from trivet_node.commands.table import COMMANDS
 from trivet_node.config.loading import ConfigError, load_config
 from trivet_node.config.settings import Config
+from trivet_node.persistence.crc64 import slow_checksums_notice
 from trivet_node.shell.node import Node
 from trivet_node.system import os_tuning
-from trivet_node.system.c_modules import record_fallbacks
 from trivet_node.system.config_files import read_config_files
 from trivet_node.system.installation import interpreted_notice
 from trivet_node.system.process import Invocation, SystemProcess, allow_open_files, start_line
 from trivet_node.version import TRIVET_VERSION
+from trivet_wire import fallbacks
 from trivet_wire.build import build_text
 from trivet_wire.process import log
 from trivet_wire.process.background import detach, ignore_signals, open_standard_streams
@@ -72,8 +73,10 @@ def _serve(config: Config, invocation: Invocation, supervisor: str) -> int:
     if notice := interpreted_notice():
         log.log("notice", notice)
     os_tuning.apply(config)
-    for warning in [*config.warnings, *allow_open_files(config), *record_fallbacks()]:
+    for warning in [*config.warnings, *allow_open_files(config)]:
         log.log("warning", warning)
+    if notice := slow_checksums_notice():
+        log.log("warning", fallbacks.record("checksums", notice))
     node = Node(SystemProcess(SystemHost(), config, invocation, supervisor), config)
     if not node.listen():
         return 1

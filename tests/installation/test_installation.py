@@ -154,11 +154,11 @@ def test_a_package_index_accepts_the_archives_and_can_show_their_description(sou
 
 def test_the_archives_have_all_files_of_the_packages(source, built):
     files = {path.relative_to(source).as_posix() for path in source.glob("*/trivet_*/**/*") if path.is_file()}
-    assert any(name.endswith(".c") for name in files)
+    assert any(name.endswith(".lua") for name in files)
     with tarfile.open(built["sdist"]) as sdist:
         assert files - {name.partition("/")[2] for name in sdist.getnames()} == set()
     with zipfile.ZipFile(built["wheel"]) as wheel:
-        assert {name.partition("/")[2] for name in files if not name.endswith(".c")} - set(wheel.namelist()) == set()
+        assert {name.partition("/")[2] for name in files} - set(wheel.namelist()) == set()
 
 
 def test_the_wheel_of_the_client_builds_from_its_sdist(folder, source):
@@ -218,7 +218,7 @@ def test_the_client_alone_has_the_bounds_of_the_whole():
 def test_from_the_sdist(folder, built):
     install(folder, f"{built['sdist']}[pytest]", "redis")
     check_first_steps(folder)
-    assert re.search("--no-deps 'librt<.* 'lupa<", run(folder, "venv/bin/python", "-c", PRINT_NOTICE))
+    assert re.search("--no-deps 'librt<", run(folder, "venv/bin/python", "-c", PRINT_NOTICE))
 
 
 @pytest.mark.nightly(but_first=1)
@@ -328,7 +328,7 @@ def test_make_tuned_compiles_with_the_profiles_of_the_node_and_the_proxy(folder,
 
 
 @pytest.mark.release
-@pytest.mark.parametrize(("compiled", "bounded"), [(0, []), (1, ["librt", "lupa"])])
+@pytest.mark.parametrize(("compiled", "bounded"), [(0, []), (1, ["librt"])])
 def test_only_the_compiled_build_has_upper_bounds(folder, built, compiled, bounded):
     """mypy needs librt, too, so a bound would block its updates."""
     pip = ["env", f"TRIVET_COMPILED={compiled}", sys.executable, "-m", "pip", "install", "--quiet", "--dry-run"]

@@ -86,8 +86,8 @@ def machine_dependent_writes(seed):
 def test_the_node_is_compiled_for_arm(peers, arm_python):
     fields = info(peers["arm"].process, "server")
     assert fields["os"].endswith("aarch64")
-    program = "from trivet_node.scripting import bridge_loader, replies; print(bridge_loader.load_bridge(), replies)"
-    assert subprocess.check_output([*arm_python, "-c", program], text=True).count("aarch64-linux-gnu.so") == 2
+    program = "from trivet_node.scripting import replies; print(replies)"
+    assert subprocess.check_output([*arm_python, "-c", program], text=True).count("aarch64-linux-gnu.so") == 1
 
 
 @pytest.mark.parametrize("seed", range(2 * len(FAMILIES)))

@@ -104,7 +104,6 @@ def test_with_the_newest_python_and_redis_8_but_no_apt(machine):
     machine.install(*tools.NEWER_SERVERS["redis-8"], "redis-*")
     [variable] = re.findall(r"`(PYSTEMMER_\w+=1)`", (tools.ROOT / "docs/specification/tools.md").read_text())
     machine.run(f"{variable} make .venv/quick-installed")
-    assert "2 passed" in machine.run(".venv/bin/pytest tests/processes/node/test_fallbacks.py -k each_lupa")
     assert re.search(r"(?m)^skipped: \d+ \(needs Redis 7.0: redis-server is Redis 8", machine.check_readme())
 
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 
 def compile_few_modules(clone: Path) -> None:
-    """Change the clone's setup.py, so that it compiles only the modules in C and trivet_wire.build."""
+    """Change the clone's setup.py, so that it compiles only trivet_wire.build."""
     setup = clone / "setup.py"
     before, after = setup.read_text().split("\ncompiled = ")
     groups = {"trivet_small": ["wire/trivet_wire/build.py"]}

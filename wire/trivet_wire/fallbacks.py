@@ -1,7 +1,6 @@
 """The fast forms that this server process should have, but cannot use. Slower forms with the same results replace them.
 
-A server reports each at its start. What a build or a system never has, such as C in an interpreted build, is not a
-fallback.
+A server reports each at its start.
 """
 
 from typing import Final

@@ -5,11 +5,6 @@ shared.py        the scripts of sessions, which replicas and files have, too
 libraries.py     function libraries and their loader
 shebang.py       the first line of scripts and libraries
 lua_state.py     a Lua state with the sandbox
-bridge_loader.py  decides whether the optional files work on this machine
-bridge.c         optional: runs scripts and their commands without lupa's conversions
-library.c        optional: puts the C forms of libraries into the sandbox; library.h has their rules
-allocator.c      optional: interrupts a script that allocates quickly
-lua_api.h        the functions of Lua that the C files use
 memory.py        the limit on its memory
 gateway.py       what the server provides for scripts
 api.py           the table `redis`
@@ -24,8 +19,6 @@ guards.lua                           guards against the defects of Lua 5.1.5
 long.lua                             integers of 64 bits in texts, on Windows
 patterns.lua                         string.find and the like, if C could take very long
 replies.lua cjson.lua cmsgpack.lua   script results as replies, JSON, MessagePack
-api.c base.c bits.c cjson.c          the C forms, which replace their namesakes in a compiled build
-cmsgpack.c randomness.c structs.c
 
 lupa also has LuaJIT 2.1, which still gets fixes. But scripts for Redis give other results there, even with the JIT
 compiler off. The order of pairs(), and so the text of cjson.encode(), changes from one start to the next. Many errors

@@ -18,10 +18,6 @@ _WRONG_ARGUMENTS: Final = b"ERR wrong number or type of arguments"
 _BAD_TARGETS: Final = b"ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE."
 _ALL_TARGETS: Final = 3
 _WARNING: Final = 3
-# The services of RedisApi.serve().
-_LOG: Final = 1
-_SET_PROTOCOL: Final = 2
-_SET_PROPAGATION: Final = 3
 _MINUS: Final = 45
 _EXCLAMATION: Final = 33
 _LOG_CONSTANTS: Final[dict[str, object]] = {
@@ -120,7 +116,7 @@ class RedisApi:
     def run(self, words: list[bytes] | None) -> bytes:
         """Run a command and return its encoded reply. None: an argument is neither a string nor a number.
 
-        An error that INFO has not counted begins with `!` instead of `-`. (bridge.c calls this, too.)
+        An error that INFO has not counted begins with `!` instead of `-`.
         """
         if not words:
             return b"!%s\r\n" % (_BAD_ARGUMENT if words is None else _NO_ARGUMENT)
@@ -131,35 +127,6 @@ class RedisApi:
         except Exception:
             self._gateway.log_exception()
             return b"!%s\r\n" % INTERNAL
-
-    def serve(self, service: int, number: int, words: list[bytes] | None) -> bytes:
-        """Do the part of redis.log(), setresp(), set_repl() or acl_check_cmd() that needs the server, for bridge.c.
-
-        `service` says which function it is. `number` is the log level, the protocol or the targets of propagation,
-        which bridge.c has checked. `words` are the texts to log, or the command to check.
-
-        Return the function's result or error, encoded as by run(), or b"" if it has none. For a level that is not
-        logged, return an encoded false. bridge.c then drops such lines itself until the script ends.
-        """
-        try:
-            if service == _LOG:
-                if not self._gateway.is_logged(number):
-                    return b"#f\r\n"
-                self._gateway.log(number, b" ".join(words or ()))
-            elif service == _SET_PROTOCOL:
-                self._gateway.set_protocol(number)
-            elif service == _SET_PROPAGATION:
-                self._gateway.set_propagation(number)
-            elif words:
-                return b"#t\r\n" if self._gateway.may_run(words) else b"#f\r\n"
-            else:
-                return b"!%s\r\n" % (_BAD_ARGUMENT if words is None else _NO_ARGUMENT)
-        except ScriptError as error:
-            return b"!%s\r\n" % error.text
-        except Exception:
-            self._gateway.log_exception()
-            return b"!%s\r\n" % INTERNAL
-        return b""
 
     def _perform(self, arguments: tuple[object, ...], returns_errors: bool) -> object:
         """Run a command. Return its reply as a Lua value, or a ScriptError to raise."""

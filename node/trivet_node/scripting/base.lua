@@ -1,7 +1,7 @@
 -- Lua's own libraries for scripts. Functions that could break the sandbox are wrapped.
 --
 -- A wrapper passes its arguments unchanged (`...`) to a C function with the same name, because error messages contain
--- the number of arguments and the name. In a compiled build, base.c replaces most wrappers. (Lua 5.1: lbaselib.c, ltablib.c.)
+-- the number of arguments and the name. (Lua 5.1: lbaselib.c, ltablib.c.)
 
 local host = ...
 local real_table, environment = host.real_table, host.environment
@@ -24,8 +24,8 @@ local guards = host.load('guards.lua')(host)
 
 local base = {
   assert = assert, error = error, gcinfo = gcinfo, ipairs = ipairs, rawequal = rawequal, select = select,
-  tonumber = tonumber, tostring = tostring, type = type, collectgarbage = collectgarbage, _VERSION = _VERSION,
-  unpack = host.checked_unpack and host.checked_unpack(unpack) or guards.unpack,
+  tonumber = tonumber, tostring = tostring, type = type, _VERSION = _VERSION,
+  unpack = guards.unpack,
 }
 
 -- Raises the error for a write to a readonly table.
@@ -82,6 +82,19 @@ do
     local object = ...
     if real_table[object] then return base.next, object, nil end
     return pairs(...)
+  end
+end
+
+-- The limit on memory needs the collector, so a script only seems to stop it or to change its pace.
+do
+  local collectgarbage, match = collectgarbage, string.match
+  local shown = {setpause = 200, setstepmul = 200}
+  function base.collectgarbage(...)
+    local result = collectgarbage(...)
+    local option = match((...) or '', '^%Z*')
+    if option == 'stop' then collectgarbage('restart') end
+    if shown[option] then result, shown[option] = shown[option], collectgarbage(option, result) end
+    return result
   end
 end
 
@@ -272,7 +285,6 @@ do
     if type(subject) == 'string' and #subject <= (subject_max[pattern] or -1) then return nil end
     return is_slow(subject, pattern, plain) and patterns[name] or nil
   end
-  host.slow_form = slow_form
 
   function base.string.find(...)
     local subject, pattern, _, plain = ...

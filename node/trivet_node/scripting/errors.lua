@@ -14,12 +14,8 @@ local sub, match, find = string.sub, string.match, string.find
 -- The kinds of errors that Python raises (errors.py).
 local REPLY, COUNTED_REPLY, ARGUMENT, PLAIN = 1, 2, 3, 4
 
--- The functions of base.c that call the sandbox's chunks, as keys. They count as a part of those.
-local stand_ins = {}
-host.stand_ins = stand_ins
-
 local function is_ours(info)
-  return info.source == PRELUDE or stand_ins[info.func]
+  return info.source == PRELUDE
 end
 
 -- Returns four stack frames of an error. The error is the one being handled, or the one that has ended `thread`.

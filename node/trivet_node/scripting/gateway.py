@@ -23,10 +23,6 @@ class Gateway:
         """Set the protocol of replies to this script: RESP 2 or 3 (redis.setresp)."""
         raise NotImplementedError
 
-    def constant_reply(self, value: bool | None) -> bytes:
-        """Return the encoded reply for nil, true or false in the script's result."""
-        return b":1\r\n" if value else b"$-1\r\n"
-
     def set_propagation(self, targets: int) -> None:
         """Propagate the script's writes to the append-only file (1), to replicas (2), or both (3) (redis.set_repl)."""
         raise NotImplementedError
@@ -40,7 +36,7 @@ class Gateway:
         raise NotImplementedError
 
     def is_logged(self, level: int) -> bool:
-        """Return whether the log takes lines of a level. The answer holds until the script ends."""
+        """Return whether the log takes lines of a level."""
         return True
 
     def memory_limit_bytes(self, for_libraries: bool) -> int:

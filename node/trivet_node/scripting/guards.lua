@@ -18,7 +18,7 @@ local function c_int(value)
   return (tonumber(format('%d', value)) % 2^32 + 2^31) % 2^32 - 2^31
 end
 
--- The number of results overflows in C if the range begins below 1 and is very long. bridge.c has the same check.
+-- The number of results overflows in C if the range begins below 1 and is very long.
 function guards.unpack(...)
   local list, first, last = ...
   if first and type(list) == 'table' then

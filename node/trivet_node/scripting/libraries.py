@@ -6,7 +6,7 @@ from typing import Any, Final, final
 from trivet_node.scripting.arguments import text_or_none, type_name
 from trivet_node.scripting.errors import REPLY, ScriptError
 from trivet_node.scripting.gateway import Gateway
-from trivet_node.scripting.lua_state import Body, LuaState
+from trivet_node.scripting.lua_state import LuaState
 from trivet_node.scripting.shebang import FLAG_NAMES, check_name, library_name, without_first_line
 
 _ARGUMENTS_MAX: Final = 2
@@ -19,7 +19,7 @@ class Function:
 
     def __init__(self, name: bytes, body: object, flags: int, description: bytes | None) -> None:
         self.name: bytes = name
-        self.body: Body = Body(body)
+        self.body: object = body
         self.flags: int = flags
         self.description: bytes | None = description
 
@@ -95,9 +95,9 @@ class LibrarySet:
 class LibraryLoader:
     """Loads libraries in a Lua state of its own."""
 
-    def __init__(self, gateway: Gateway, *, uses_bridge: bool = True) -> None:
+    def __init__(self, gateway: Gateway) -> None:
         self._loading: Library | None = None
-        self.lua_state: LuaState = LuaState(gateway, self._register, uses_bridge=uses_bridge)
+        self.lua_state: LuaState = LuaState(gateway, self._register)
 
     def load(self, code: bytes, known: LibrarySet, replaces: bool) -> Library:
         """Run a library's code and return the library. Check its name against `known`. Raises ScriptError."""

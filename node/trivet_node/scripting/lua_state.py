@@ -10,7 +10,6 @@ coroutine of that call, and Lua may free the coroutine. (Redis: script_lua.c, ev
 """
 
 import gc
-import os
 import pkgutil
 from collections.abc import Callable
 from typing import Any, Final, final
@@ -20,7 +19,6 @@ from mypy_extensions import i64
 
 from trivet_node.scripting import bits, structs
 from trivet_node.scripting.api import CONSTANTS, LOADING_CONSTANTS, RedisApi
-from trivet_node.scripting.bridge_loader import load_bridge
 from trivet_node.scripting.errors import INTERNAL, OUT_OF_MEMORY, REPLY, ScriptError
 from trivet_node.scripting.gateway import Gateway
 from trivet_node.scripting.memory import SPARE_BYTES, VALUE_BYTES, LuaMemory
@@ -74,33 +72,13 @@ class TableResult:
 
 
 @final
-class EncodedResult:
-    """The result of a script as a reply, with no error in it. The next run overwrites it."""
-
-    def __init__(self, reply: bytes) -> None:
-        self.reply: bytes = reply
-
-
-@final
-class Body:
-    """The Lua function of a script, or one of a library. bridge.c knows it by `number`, from its first run on."""
-
-    def __init__(self, function: object) -> None:
-        self.function: object = function
-        self.number: int = 0
-
-
-@final
 class LuaState:
     """A Lua state for scripts; with `register`, redis.register_function(), for function libraries."""
 
-    def __init__(self, gateway: Gateway, register: Function | None = None, *, uses_bridge: bool = True) -> None:
+    def __init__(self, gateway: Gateway, register: Function | None = None) -> None:
         self._gateway: Gateway = gateway
         self._register: Function | None = register
         self._api: RedisApi = RedisApi(gateway)
-        # The Lua state does not count its references to these functions.
-        self._run_command: Callable[[list[bytes] | None], bytes] = self._api.run
-        self._serve: Callable[[int, int, list[bytes] | None], bytes] = self._api.serve
         # Number of instances that cjson.new() has created.
         self._json_instances: int = 0
         # What has ended the script and must end its caller, too: the end of a simulated process, or Ctrl-C.
@@ -115,17 +93,7 @@ class LuaState:
             max_memory=0,
         )
         self._memory: LuaMemory = LuaMemory(self._runtime)
-        bridge = load_bridge() if uses_bridge else None
-        if bridge is not None:
-            bridge.connect_next(self._run_command, self._serve)
-        interface = self._load_sandbox(None if bridge is None else os.fsencode(bridge.__file__))
-        # These are None without bridge.c.
-        self._run_in_bridge: Any = None if bridge is None else bridge.run_script
-        self._bridge_state: object = None if bridge is None else bridge.last_state()
-        self._encoded: EncodedResult = EncodedResult(b"")
-        self._number: Any = interface[b"number"]
-        self._kept_outcome: Any = interface[b"kept_outcome"]
-        self._constant_reply: Callable[[bool | None], bytes] = gateway.constant_reply
+        interface = self._load_sandbox()
         self._replies: ReplyReader = ReplyReader(interface, self._memory)
         self._api.attach(self._replies)
         self._run: Any = interface[b"run"]
@@ -137,7 +105,7 @@ class LuaState:
         self._statuses: Any = interface[b"statuses"]
         self._abandon: Any = interface[b"abandon"]
 
-    def compile(self, body: bytes) -> Body:
+    def compile(self, body: bytes) -> object:
         """Compile a script to a Lua function. Raises ScriptError with the compiler's message."""
         try:
             self._begin([body])
@@ -146,16 +114,13 @@ class LuaState:
             found = self._recover().text.removeprefix(b"ERR ")
         if isinstance(found, bytes):
             raise ScriptError(found)
-        return Body(found)
+        return found
 
-    def run(self, body: Body, key_count: int, request: list[bytes], first_key: int = 0) -> object:
+    def run(self, script: object, key_count: int, request: list[bytes], first_key: int = 0) -> object:
         """Run a compiled script. From `first_key` on, `request` has `key_count` keys, and then the other arguments.
 
-        Return bytes, a number, a boolean, None, an EncodedResult, a TableResult, or a Failure.
+        Return bytes, a number, a boolean, None, a TableResult, or a Failure.
         """
-        if self._bridge_state is not None:
-            return self._run_bridged(body, key_count, request, first_key)
-        script = body.function
         arguments = request[first_key:]
         try:
             self._begin(arguments)
@@ -173,15 +138,13 @@ class LuaState:
             return self._recover()
         return self._outcome(result) if isinstance(result, tuple) else result
 
-    def run_function(self, body: Body, key_count: int, request: list[bytes], first_key: int = 0) -> object:
+    def run_function(self, body: object, key_count: int, request: list[bytes], first_key: int = 0) -> object:
         """Run a function of a library. See run()."""
-        if self._bridge_state is not None:
-            return self._run_bridged(body, key_count, request, first_key)
         arguments = request[first_key:]
         try:
             self._begin(arguments)
             keys = self._replies.table(arguments[:key_count])
-            result = self._run_function(body.function, keys, self._replies.table(arguments[key_count:]))
+            result = self._run_function(body, keys, self._replies.table(arguments[key_count:]))
         except LuaMemoryError:
             return self._recover()
         return self._outcome(result) if isinstance(result, tuple) else result
@@ -229,38 +192,15 @@ class LuaState:
         self._register = None
         self._run = self._run_with = self._run_function = self._compile = None
         self._load = self._encode = self._statuses = self._abandon = None
-        self._bridge_state = self._number = self._kept_outcome = None
         self._runtime = None
 
-    def _run_bridged(self, body: Body, key_count: int, request: list[bytes], first_key: int) -> object:
-        try:
-            self._begin(request, first_key)
-            if body.number == 0:
-                body.number = self._number(body.function)
-            reply = self._run_in_bridge(
-                self._bridge_state,
-                body.number,
-                self._register is not None,
-                request,
-                first_key,
-                first_key + key_count,
-                self._constant_reply,
-            )
-            if reply is not None:
-                self._encoded.reply = reply
-                return self._encoded
-            result = self._kept_outcome()
-        except MemoryError:
-            return self._recover()
-        return self._outcome(result) if isinstance(result, tuple) else result
-
-    def _begin(self, arguments: list[bytes], start: i64 = 0) -> None:
-        """Prepare a call into Lua. Raises LuaMemoryError if there is no room for the arguments from `start` on."""
+    def _begin(self, arguments: list[bytes]) -> None:
+        """Prepare a call into Lua. Raises LuaMemoryError if there is no room for the arguments."""
         memory = self._memory
         memory.limit_bytes = self._gateway.memory_limit_bytes(self._register is not None)
         size: i64 = 0
-        for index in range(start, i64(len(arguments))):
-            size += len(arguments[index]) + VALUE_BYTES
+        for argument in arguments:
+            size += len(argument) + VALUE_BYTES
         if not memory.reserve(size):
             raise LuaMemoryError
         # Tables {ok="OK"}, the most common reply of commands.
@@ -289,7 +229,7 @@ class LuaState:
         self._memory.collect()
         return Failure(OUT_OF_MEMORY, False, False, b"", b"")
 
-    def _load_sandbox(self, bridge_path: bytes | None) -> Any:
+    def _load_sandbox(self) -> Any:
         """Load the sandbox and return its interface: a table of functions for Python."""
         host = self._runtime.table_from(
             {
@@ -308,7 +248,6 @@ class LuaState:
                 b"strtod": parse_prefix,
                 b"pack_float": _wrap_function(self._gateway, self._memory, pack_float, False),
                 b"unpack_float": unpack_float,
-                b"bridge": bridge_path,
             }
         )
         return self._load_file(b"sandbox.lua")(host)

@@ -10,7 +10,7 @@ from typing import final
 from trivet_node.scripting.errors import ScriptError
 from trivet_node.scripting.gateway import Gateway
 from trivet_node.scripting.libraries import LibraryLoader, LibrarySet
-from trivet_node.scripting.lua_state import Body, LuaState
+from trivet_node.scripting.lua_state import LuaState
 from trivet_node.scripting.shared import EVICTABLE_MAX, EVICTABLE_PART, SCRIPT_BYTES, SharedScripts
 from trivet_node.scripting.shebang import UNDECLARED, script_flags, without_first_line
 
@@ -19,10 +19,10 @@ from trivet_node.scripting.shebang import UNDECLARED, script_flags, without_firs
 class Script:
     """A cached script. `flags` are those of shebang.py."""
 
-    def __init__(self, sha: bytes, text: bytes, body: Body, flags: int) -> None:
+    def __init__(self, sha: bytes, text: bytes, body: object, flags: int) -> None:
         self.sha: bytes = sha
         self.text: bytes = text
-        self.body: Body = body
+        self.body: object = body
         self.flags: int = flags
         self.size_bytes: int = len(text) + SCRIPT_BYTES
         self.is_evictable: bool = False
@@ -44,8 +44,6 @@ class ScriptRegistry:
         self.gateway: Gateway | None = None
         # Whether the current or last run is a library function, not a script.
         self.runs_function: bool = False
-        # bridge.c interrupts scripts by the real clock. Without it, Lua counts instructions, and runs can be repeated.
-        self.uses_bridge: bool = True
         # The least recently used script comes first.
         self._evictable: dict[bytes, Script] = {}
         self._evictable_bytes: int = 0
@@ -61,13 +59,13 @@ class ScriptRegistry:
     def script_state(self, gateway: Gateway) -> LuaState:
         """Return the Lua state of EVAL scripts."""
         if self._script_state is None:
-            self._script_state = LuaState(gateway, uses_bridge=self.uses_bridge)
+            self._script_state = LuaState(gateway)
         return self._script_state
 
     def loader(self, gateway: Gateway) -> LibraryLoader:
         """Return the loader of libraries. Its Lua state also runs their functions."""
         if self._loader is None:
-            self._loader = LibraryLoader(gateway, uses_bridge=self.uses_bridge)
+            self._loader = LibraryLoader(gateway)
         return self._loader
 
     def find(self, sha: bytes) -> Script | None:

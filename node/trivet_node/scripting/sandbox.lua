@@ -11,22 +11,26 @@
 -- (Redis: script_lua.c, eval.c, function_lua.c.)
 
 local host = ...
--- Number of instructions between two calls of hook(), if bridge.c is not compiled and so cannot look at the clock.
+-- The largest number of instructions between two calls of hook().
 local INSTRUCTIONS = 1000
--- Number of runs between two steps of the garbage collector, and the size of a step.
-local COLLECT_EVERY = 50
--- A smaller state gets no such steps. They would mark the same objects again and again, and free little.
-local UNAIDED_KB = 1024
+-- If they take longer than this, the next call comes after one instruction, and then after more and more.
+local SLOW_S = 0.02
+-- Number of runs between two looks at the garbage that scripts have left, and the garbage that is worth a collection.
+local COLLECT_EVERY, GARBAGE_KB = 50, 1024
 -- A state with less memory is far from the smallest limit on it.
 local SMALL_KB = 8192
 
 local getinfo, sethook, debug_metatable = debug.getinfo, debug.sethook, debug.getmetatable
 local setmetatable, setfenv, type, next, error, xpcall = setmetatable, setfenv, type, next, error, xpcall
 local tostring, collectgarbage, match, gsub = tostring, collectgarbage, string.match, string.gsub
-local as_function, gcinfo, select = python.as_function, gcinfo, select
+local as_function, gcinfo, select, min = python.as_function, gcinfo, select, math.min
 local PRELUDE = host.PRELUDE
 
 if string.format('%d', 2^32) ~= '4294967296' then string.format, tonumber = host.load('long.lua')() end
+
+-- Each step of the collector is a whole cycle. Lua takes only one step for an allocation, however large that is. With small
+-- steps, a script that makes long strings would reach the limit on memory with its garbage before the hook runs.
+collectgarbage('setstepmul', 0)
 
 ---------------------------------------------------------------- readonly tables
 
@@ -79,44 +83,32 @@ function host.contents(object) return real_table[object] or object end
 host.killed = false
 
 local hook
--- watch(hook) makes Lua call hook() again and again in the running coroutine.
-local watch
--- The same for a coroutine that begins. It may be one of many that are too short to reach the hook.
-local watch_new
-local bridged, attach
-if host.bridge then
-  bridged, watch, host.interruptible_after, host.checked_unpack, attach = package.loadlib(host.bridge, 'open_bridge')()
-  watch_new = watch
-  package.loadlib(host.bridge, 'open_allocator')()
-else
-  function watch() sethook(hook, '', INSTRUCTIONS) end
+local instructions = INSTRUCTIONS
 
-  local clock, hooked_s = os.clock, 0
-  if host.is_repeatable then
-    -- Each call counts as a tenth of a millisecond.
-    local calls = 0
-    function clock()
-      calls = calls + 1
-      return calls / 10000
-    end
+-- Makes Lua call hook() again and again in the running coroutine.
+local function watch() sethook(hook, '', instructions) end
+
+-- The processor time, and its value at the last hook().
+local clock, hooked_s = os.clock, 0
+if host.is_repeatable then
+  -- Each call counts as a tenth of a millisecond.
+  local calls = 0
+  function clock()
+    calls = calls + 1
+    return calls / 10000
   end
-  -- Calls hook() if the script may have used a millisecond of processor time since the last time.
-  local function hook_if_due()
-    local now_s = clock()
-    if now_s - hooked_s < 0.001 then return end
-    hooked_s = now_s
-    sethook(hook, '', 1)
-  end
-  function watch_new()
-    watch()
-    hook_if_due()
-  end
-  -- Returns a function that does the same as the C function `name`, which may take long. A script that calls it again and
-  -- again is interrupted between the calls. The call in it needs the same name for error messages.
-  function host.interruptible_after(body, name)
-    local text = 'local NAME, hook_if_due = ... return function(...) hook_if_due() return NAME(...) end'
-    return loadstring(gsub(text, 'NAME', name), PRELUDE)(body, hook_if_due)
-  end
+end
+
+-- Calls hook() if the script may have used a millisecond of processor time since the last time.
+local function hook_if_due()
+  if clock() - hooked_s >= 0.001 then sethook(hook, '', 1) end
+end
+
+-- Returns a function that does the same as the C function `name`, which may take long. A script that calls it again and
+-- again is interrupted between the calls. The call in it needs the same name for error messages.
+function host.interruptible_after(body, name)
+  local text = 'local NAME, hook_if_due = ... return function(...) hook_if_due() return NAME(...) end'
+  return loadstring(gsub(text, 'NAME', name), PRELUDE)(body, hook_if_due)
 end
 
 local has_hook_run
@@ -126,7 +118,10 @@ function hook(event)
   if not host.running then return end
   if not host.killed then
     host.killed = host.interrupt()
-    if not host.killed then return watch(hook) end
+    -- One instruction can copy or compare a string of any length.
+    local now_s = clock()
+    instructions, hooked_s = now_s - hooked_s > SLOW_S and 1 or min(2 * instructions, INSTRUCTIONS), now_s
+    if not host.killed then return watch() end
   end
   if event ~= 'line' then sethook(hook, 'l', INSTRUCTIONS) end
   -- If the script catches this error, the hook raises it again at the next line.
@@ -152,7 +147,9 @@ end
 function host.interruptible(body)
   host.stop_if_killed()
   return function(...)
-    watch_new(hook)
+    watch()
+    -- This may be one of many coroutines that are too short to reach the hook.
+    hook_if_due()
     return body(...)
   end
 end
@@ -214,11 +211,6 @@ end
 add_to_libraries(base, host.functions(decode_json, store, new_json, unpack_from, spread))
 json_instance(base.cjson, 1)
 base.cmsgpack.pack = pack
--- The C forms replace the functions in Lua and Python.
-if host.bridge then
-  for name, body in next, bridged do base.redis[name] = body end
-  package.loadlib(host.bridge, 'open_libraries')(base, host, real_table, null, host.stop_if_killed)
-end
 base.os = {clock = os.clock}
 fill(globals, base)
 -- Valkey's name for `redis`.
@@ -245,18 +237,20 @@ all.debug = false
 
 ---------------------------------------------------------------- interface for Python
 
-local runs = 0
+local runs, kept_kb = 0, 0
 
+-- After a script that held much memory, Lua itself would collect only when the state has grown to twice that size.
 local function aid_collector()
-  if gcinfo() > UNAIDED_KB then collectgarbage('step', COLLECT_EVERY) end
+  if gcinfo() < 2 * kept_kb + GARBAGE_KB then return end
+  collectgarbage()
+  kept_kb = gcinfo()
 end
 
--- Ends a run. Collects some garbage after every COLLECT_EVERY runs.
 local function finish()
   host.running = false
   if host.killed then
     host.killed = false
-    watch(hook)
+    watch()
   end
   runs = runs + 1
   if runs == COLLECT_EVERY then
@@ -328,29 +322,6 @@ function interface.run_function(body, keys, arguments)
   return outcome(xpcall(function() return (body(keys, arguments)) end, fail))
 end
 
-if host.bridge then
-  -- bridge.c runs scripts and functions as the three above do. It knows them by number. Python keeps them alive.
-  local bodies, body_count = setmetatable({}, {__mode = 'v'}), 0
-  function interface.number(body)
-    body_count = body_count + 1
-    bodies[body_count] = body
-    return body_count
-  end
-
-  -- bridge.c encodes the usual results itself. Other outcomes wait here for Python. To keep one needs no memory.
-  local count, first, second, third, fourth, fifth
-  local function keep(...) count, first, second, third, fourth, fifth = select('#', ...), ... end
-  function interface.kept_outcome()
-    local a, b, c, d, e = first, second, third, fourth, fifth
-    first, second, third, fourth, fifth = nil
-    if count == 1 then return a elseif count == 2 then return a, b elseif count == 3 then return a, b, c end
-    return a, b, c, d, e
-  end
-
-  local function keep_outcome(...) keep(outcome(...)) end
-  attach(globals, 'KEYS', 'ARGV', host, 'running', 'killed', bodies, fail, aid_collector, keep_outcome)
-end
-
 -- Compiles a script. Returns the function, or the compiler's message.
 function interface.compile(text, name)
   local chunk, message = base.loadstring(text, name)
@@ -380,5 +351,5 @@ function interface.abandon()
   finish()
 end
 
-watch(hook)
+watch()
 return interface

@@ -8,7 +8,6 @@ import trio
 
 from trivet_proxy.config.settings import Config, ConfigError, defaults, load
 from trivet_proxy.shell.driver import VERSION, ProxyDriver
-from trivet_wire import fallbacks
 from trivet_wire.build import build_text
 from trivet_wire.failures import unwrap_group
 from trivet_wire.host.sockets import ListenError
@@ -19,7 +18,6 @@ from trivet_wire.process.background import detach, ignore_signals, open_standard
 from trivet_wire.process.host import SystemHost
 from trivet_wire.process.pid_file import pid_file
 from trivet_wire.process.portable import raise_open_files_limit
-from trivet_wire.process.quick import slow_sockets_notice
 from trivet_wire.process.serving import load_tls, log_failed_start, serve_until_signal
 from trivet_wire.process.title import listen_address, show_title
 
@@ -57,8 +55,6 @@ def _run_process(config: Config) -> int:
     ignore_signals()
     show_title(f"trivet-proxy {listen_address(config.bind, config.port or config.tls_port, '')}")
     _allow_open_files(config)
-    if notice := slow_sockets_notice():
-        log.log("warning", fallbacks.record("sockets", notice))
     # In the background the process has a new ID.
     host = SystemHost()
     try:

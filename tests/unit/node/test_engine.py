@@ -189,8 +189,7 @@ def test_a_script_ends_if_its_reply_cannot_be_encoded(monkeypatch: pytest.Monkey
     def cannot_encode(*arguments: object) -> list[bytes]:
         raise ZeroDivisionError
 
-    # The bridge of a compiled node encodes a plain array itself.
-    script = "redis.call('SET', 'a', '1') return {1, key = 2}"
+    script = "redis.call('SET', 'a', '1') return {1}"
     machine = node.server.scripts.script_state(gateway_of(node.server))
     with monkeypatch.context() as patches:
         patches.setattr(machine, "_encode", cannot_encode)

@@ -5,7 +5,7 @@ import socket
 from typing import Any, Final, final
 
 from trivet_wire.host.sockets import AF_UNIX, set_keepalive
-from trivet_wire.process import linux, quick
+from trivet_wire.process import linux
 
 _UNKNOWN: Final = -1
 
@@ -47,11 +47,11 @@ class Acceptor:
                 _set_options(sock, keepalive_s)
         return sock, address
 
-    def _accept_plain(self) -> tuple[socket.socket, Any]:
-        """Return a socket of the type in C. What socket.socket adds in Python makes accept() and close() slow."""
+    def _accept_plain(self) -> tuple[Any, Any]:
+        """Return a socket of the base type. What socket.socket adds in Python makes accept() and close() slow."""
         listener: Any = self.listener
         fd, address = listener._accept()
-        return quick.make_socket(self.family, socket.SOCK_STREAM, 0, fd), address
+        return socket.SocketType(self.family, socket.SOCK_STREAM, 0, fd), address
 
 
 def _set_options(sock: socket.socket, keepalive_s: int) -> None:

@@ -3,11 +3,11 @@
 import selectors
 
 from trivet_wire.host.sockets import READABLE, WRITABLE, Poller
-from trivet_wire.process import quick
+from trivet_wire.process import linux
 
 
 def open_poller() -> Poller:
-    return quick.open_epoll() or SelectorPoller()
+    return linux.open_epoll() or SelectorPoller()
 
 
 class SelectorPoller:

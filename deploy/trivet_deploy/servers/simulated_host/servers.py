@@ -100,7 +100,6 @@ class SimulatedNode(SimulatedServer):
         if self.has_run and self.server.cluster is not None:
             self._former_state = self.state
         self._node = node = Node(NodeProcess(host), config)
-        node.server.scripts.uses_bridge = False
         self._paid_changes = 0
         return await node.run() if node.listen() else 1
 

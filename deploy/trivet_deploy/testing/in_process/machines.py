@@ -112,7 +112,6 @@ class GroupNode(GroupMachine, SimulatedNode):
         process = GroupProcess(host)
         self._node = node = Node(process, self.configure(host))
         process.server = node.server
-        node.server.scripts.uses_bridge = False
         return await node.run() if node.listen() else 1
 
     def configure(self, host: GroupHost) -> Config:

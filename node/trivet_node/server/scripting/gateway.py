@@ -81,7 +81,7 @@ class ScriptGateway(Gateway):
 
     def __init__(self, server: Server) -> None:
         self._server: Server = server
-        # The commands that scripts have used. bridge.c passes the same object for a name again, which is found faster.
+        # The commands that scripts have used.
         self._commands: dict[bytes, Command] = {}
         self.client: Client = Client(0, server.keyspace.database(0), _ADDRESS, "", server.monotonic_ms)
         # The client that runs the script, its name and its request. None and empty while no script runs.

@@ -11,7 +11,7 @@ from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.command import CommandError
 from trivet_node.scripting.arguments import truncate
 from trivet_node.scripting.libraries import Function
-from trivet_node.scripting.lua_state import EncodedResult, Failure, LuaState, TableResult
+from trivet_node.scripting.lua_state import Failure, LuaState, TableResult
 from trivet_node.scripting.registry import Script
 from trivet_node.scripting.shebang import ALLOW_OOM, ALLOW_STALE, NO_CLUSTER, NO_WRITES, UNDECLARED
 from trivet_node.server.connections.admission import refused_write
@@ -122,9 +122,7 @@ def _propagate_nothing(server: Server) -> None:
 def _reply(server: Server, gateway: ScriptGateway, lua: LuaState, result: object) -> None:
     caller = gateway.caller
     assert caller is not None
-    if isinstance(result, EncodedResult):
-        caller.reply.raw(result.reply)
-    elif isinstance(result, bytes):
+    if isinstance(result, bytes):
         caller.reply.bulk(result)
     elif isinstance(result, TableResult):
         _reply_table(server, caller, gateway, lua, result)

@@ -3,7 +3,7 @@
 import pytest
 
 from trivet_node.scripting.gateway import Gateway
-from trivet_node.scripting.lua_state import Body, Failure, LuaState
+from trivet_node.scripting.lua_state import Failure, LuaState
 
 # down(n, f) calls f inside of n calls of pcall(). `deepest` is the number at which C's stack is full.
 DEPTH = """
@@ -67,7 +67,7 @@ def test_the_limit_on_memory_holds_after_an_exception_that_no_handler_saw(catch)
     bodies = []
     state = LuaState(Server(), bodies.append)
     state.load(library.encode())
-    result = state.run_function(Body(bodies[0]), 0, [])
+    result = state.run_function(bodies[0], 0, [])
     assert isinstance(result, Failure)
     assert b"not enough memory" in result.text
 

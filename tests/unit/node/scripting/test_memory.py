@@ -59,9 +59,24 @@ def test_a_script_that_needs_too_much_fails_and_its_memory_is_freed(node, body, 
     assert node.call("EVAL", "return {redis.call('PING').ok}", 0) == [b"PONG"]
 
 
-def test_garbage_does_not_count(node):
-    script = "collectgarbage('stop') local t for i = 1, 1e6 do t = {i} end return t"
-    assert node.call("EVAL", script, 0) == [1_000_000]
+@pytest.mark.parametrize("setting", ["'count'", "'stop'", "'setpause', 1e5", "'setstepmul', 1"])
+@pytest.mark.parametrize(("count", "garbage"), [(500_000, "{i}"), (20_000, "('x'):rep(1000) .. i"), (300, "s .. i")])
+def test_garbage_does_not_count(node, setting, count, garbage):
+    """The last kind of garbage exceeds the limit many times between two calls of the hook."""
+    script = f"{START} collectgarbage({setting}) for i = 1, {count} do t = {garbage} end return 1"
+    assert node.call("EVAL", script, 0) == 1
+
+
+def test_a_script_reads_its_own_settings_of_the_collector(node):
+    script = "return {collectgarbage('setpause', ARGV[1]), collectgarbage('setstepmul', ARGV[1])}"
+    assert [node.call("EVAL", script, 0, value) for value in (300, 400)] == [[200, 200], [300, 300]]
+
+
+def test_later_scripts_free_what_a_large_one_has_left(node):
+    node.call("EVAL", START + "for i = 1, 6 do t[i] = s .. i end collectgarbage()", 0)
+    for _ in range(50):
+        node.call("EVAL", "return 1", 0)
+    assert sum(node.server.scripts.lua_memory_bytes()) < LIMIT / 4
 
 
 def test_arguments_and_sources_count_until_the_limit_is_raised(node):

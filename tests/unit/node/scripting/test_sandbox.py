@@ -324,7 +324,6 @@ def test_each_script_logs_the_levels_that_the_log_takes_then() -> None:
     ],
 )
 def test_a_change_of_keys_or_argv_does_not_reach_the_next_script(change: str) -> None:
-    """bridge.c uses these tables again."""
     show = "for k, v in pairs(T) do found[#found + 1] = k .. '=' .. v end found[#found + 1] = tostring(T.missing) "
     script = "local found = {} " + show.replace("T", "KEYS") + show.replace("T", "ARGV") + "return found"
     node = TestNode()
