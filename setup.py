@@ -98,7 +98,6 @@ INTERPRETED = [
     "node/trivet_node/persistence/aof_manifest.py",
     "node/trivet_node/persistence/rdb_json_trees.py",
     "node/trivet_node/replication/handshake.py",
-    "node/trivet_node/scripting/bridge_loader.py",
     "node/trivet_node/server/config.py",
     *(f"node/trivet_node/server/search/{name}.py" for name in ("changes", "redis_changes", "sharing")),
     # All but usage.py, which each message of the cluster bus asks.
@@ -128,7 +127,6 @@ JOINING_CORE = {"trivet_commands", "trivet_around", "trivet_values"}
 # twice. A `char` would have no sign there.
 SAME_ON_ALL_PROCESSORS = ["-ffp-contract=off", "-fsigned-char"]
 
-WRITTEN_IN_C = {"trivet_node.scripting.bridge", "trivet_wire.process.quick_io"}
 # A tuned build has a folder of its own, so that no other build takes its libraries for up to date.
 TUNING = Path("build/tuning")
 TRAINING = ["-m", "trivet_deploy.internal.bench.training"]
@@ -162,7 +160,7 @@ class TunedBuild(build_ext):
             super().build_extensions()
             return
         # The other extensions only import a module from the library of its group.
-        libraries = [each for each in self.extensions if each.name.endswith("__mypyc") or each.name in WRITTEN_IN_C]
+        libraries = [each for each in self.extensions if each.name.endswith("__mypyc")]
         with_options = [(each, [word.replace("-O1", "-O2") for word in each.extra_compile_args]) for each in libraries]
         self._announce("compiling C with counters")
         self._build_with(with_options, COUNTING, ["-fprofile-generate"])
@@ -214,14 +212,7 @@ def extensions(is_tuned: bool) -> list[Extension]:
         options = [*extension.extra_compile_args, "-fvisibility=hidden", "-fno-plt", "-Wno-all"]
         if extension.name.removesuffix("__mypyc") in MOSTLY_CALLS:
             options.append("-O1")
-        extension.extra_compile_args = options
-    sources, headers = (sorted(glob(f"node/trivet_node/scripting/*.{ending}")) for ending in "ch")
-    options = ["-fvisibility=hidden", "-fno-plt"]
-    made.append(Extension("trivet_node.scripting.bridge", sources, depends=headers, extra_compile_args=options))
-    if sys.platform == "linux":
-        made.append(Extension("trivet_wire.process.quick_io", ["wire/trivet_wire/process/quick_io.c"]))
-    for extension in made:
-        extension.extra_compile_args = [*extension.extra_compile_args, *SAME_ON_ALL_PROCESSORS]
+        extension.extra_compile_args = options + SAME_ON_ALL_PROCESSORS
     # Compile the largest ones first, so that all processors are busy until the end.
     return sorted(made, key=lambda extension: -Path(extension.sources[0]).stat().st_size)
 
