@@ -5,7 +5,8 @@ import math
 import anyio
 import pytest
 
-from tests.support.client_checks import kill_clients
+from tests.simulation.client.applications import together
+from tests.support.client_checks import blocked_clients, eventually, kill_clients
 from tests.support.processes import require_redis_server, start_redis_server
 from trivet_client import AuthenticationError, NoScriptError, ServerError, WrongTypeError
 
@@ -36,6 +37,38 @@ async def test_a_restart_is_waited_out(shell, server):
             tasks.start_soon(anyio.to_thread.run_sync, server.start)
             assert await client.set("k", "w") is True
         assert await client.get("k") == b"w"
+
+
+async def add_during_a_break(client, server):
+    """One transaction ends the link of the blocked reader and adds an entry, so the reader cannot be back before."""
+    await eventually(lambda: blocked_clients(server.port), 1)
+    pipeline = client.pipeline(transaction=True)
+    pipeline.command("CLIENT", "KILL", "TYPE", "normal")
+    pipeline.command("XADD", "a", "7-1", "f", "new")
+    await pipeline.execute()
+
+
+@pytest.mark.parametrize(("protocol", "has_entry"), [(2, True), (3, True), (3, False)])
+async def test_xread_from_the_end_misses_no_entry_in_a_break(shell, server, protocol, has_entry):
+    server.call("XADD", "other", "9-1", "f", "old")
+    server.call("XADD", "known", "3-1", "f", "old")
+    if has_entry:
+        server.call("XADD", "a", "5-1", "f", "old")
+    async with shell.Client(*server.address, protocol=protocol) as client:
+        found, _ = await together(
+            lambda: client.xread({"other": "$", "known": "3-1", "a": "$"}, block=5000),
+            lambda: add_during_a_break(client, server),
+        )
+        assert found == {b"a": [(b"7-1", {b"f": b"new"})]}
+
+
+async def test_xread_from_the_end_returns_no_earlier_entry_of_its_pipeline_after_a_break(shell, server):
+    async with shell.Client(*server.address) as client:
+        pipeline = client.pipeline()
+        pipeline.xadd("own", {"f": "v"}, id="1-1")
+        pipeline.xread({"own": "$"}, block=2000)
+        found, _ = await together(pipeline.execute, lambda: add_during_a_break(client, server))
+        assert found == [b"1-1", {}]
 
 
 async def test_an_idle_connection_that_the_server_closed_is_not_used(shell, server):

@@ -42,6 +42,11 @@ class Wait:
         """Return whether it has the ID `$`, whose meaning depends on when the request arrives."""
         return b"$" in self._arguments[self._ids_at :]
 
+    def streams(self) -> list[tuple[bytes, bytes]]:
+        """Return the keys of XREAD, each with its ID."""
+        ids = self._arguments[self._ids_at :]
+        return list(zip(self._arguments[self._ids_at - len(ids) : self._ids_at], ids, strict=True))
+
     def fix_ids(self, bookmark: bytes) -> None:
         """Replace the IDs of XREAD by those in a bookmark of the kind IDS."""
         self._arguments = self._arguments[: self._ids_at] + bookmark.split()

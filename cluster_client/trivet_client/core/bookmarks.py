@@ -8,10 +8,12 @@ the same process, or any primary if both use synchronous replication. Otherwise 
 watcher has read, or a message that the subscriber has not got yet, and the new primary would report that all is well.
 
 A link keeps its latest bookmark in `link.Bookmarks`. This module asks for bookmarks. After a break,
-`watch` continues a watch, `feeds` the subscriptions, and `flight` a blocked XREAD.
+`watch` continues a watch, `feeds` the subscriptions, and `flight` a blocked XREAD. For a server without bookmarks,
+such as Redis, this module also finds out what `$` means before an XREAD blocks.
 """
 
 import math
+from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
@@ -50,6 +52,36 @@ def ask_for_commands(machine: Machine, link: Link, options: Options, valid_s: fl
     if former is None or is_old or (former.refusal is not None and former.refusal.code in RETRY_CODES):
         link.use_bookmarks(_ask(machine, link, _FOR_COMMANDS))
     return link.bookmarks
+
+
+def ask_for_last_ids(link: Link, bookmarks: Bookmarks, calls: Sequence[Call]) -> None:
+    """Read the last entry of each stream with `$`, before these calls and in the same write.
+
+    Otherwise the next attempt of an XREAD would send `$` again, and skip the entries that were added in between.
+    """
+    for call in calls:
+        if not call.info.reads_only or call.asking_at is not None:
+            # A write could add an entry after this reading, and an importing node would redirect the reading.
+            return
+        if call.wait is not None and call.wait.reads_from_end():
+            streams = call.wait.streams()
+            requests = [pack_command(("XREVRANGE", key, "+", "-", "COUNT", 1)) for key, last in streams if last == b"$"]
+            link.submit(Exchange(b"".join(requests), len(requests), partial(_take_last_ids, bookmarks, call, streams)))
+
+
+def _take_last_ids(bookmarks: Bookmarks, call: Call, streams: list[tuple[bytes, bytes]], exchange: Exchange) -> None:
+    if bookmarks.process or len(exchange.replies) < exchange.count:
+        return
+    replies, ids = iter(exchange.replies), []
+    for _, last in streams:
+        match next(replies) if last == b"$" else None:
+            case []:
+                ids.append(b"0-0")
+            case [[bytes(entry_id), _]]:
+                ids.append(entry_id)
+            case _:
+                ids.append(last)
+    call.fix_ids(b" ".join(ids))
 
 
 def ask_for_messages(machine: Machine, link: Link) -> Bookmarks:

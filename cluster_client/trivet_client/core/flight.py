@@ -15,7 +15,7 @@ from typing import Final
 
 from trivet_client.arguments import pack_command
 from trivet_client.core import order, placement, sessions
-from trivet_client.core.bookmarks import ask_for_busy_notices, ask_for_commands, ask_for_watch
+from trivet_client.core.bookmarks import ask_for_busy_notices, ask_for_commands, ask_for_last_ids, ask_for_watch
 from trivet_client.core.calls import REFUSAL_CODES, Call, Decision, WaitCall
 from trivet_client.core.deadline import Deadline
 from trivet_client.core.group_commit import ConfirmedExchange, closing_wait
@@ -179,6 +179,8 @@ class Flight:
             bookmarks = ask_for_commands(self.machine, link, self.options)
             if bookmarks is not None:
                 bookmarks.on_ids = partial(self._fix_ids, link)
+                if not bookmarks.process:
+                    ask_for_last_ids(link, bookmarks, calls)
 
     # Receiving.
 
