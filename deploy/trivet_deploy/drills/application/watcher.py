@@ -22,9 +22,16 @@ from typing import Final
 import attrs
 import trio
 
-from trivet_deploy.drills.checkers.application import needs_faulty_node
 from trivet_deploy.drills.checkers.availability import OUTAGE_MIN_S
-from trivet_deploy.drills.checkers.comparison import Comparison, is_due, is_refused, is_steady, is_waiting, may_end
+from trivet_deploy.drills.checkers.comparison import (
+    Comparison,
+    is_due,
+    is_refused,
+    is_steady,
+    is_waiting,
+    may_end,
+    needs_faulty_node,
+)
 from trivet_deploy.drills.checkers.excess import multiplied_writes
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import NOTE, Gap, RequestCounts, TrafficRecord, Wait, WriteCounts

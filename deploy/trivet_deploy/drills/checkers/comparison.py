@@ -1,11 +1,12 @@
 """Compares an application's work before and after a fault.
 
-Work that was steady before must return. Each activity passes through three tables at the end of this file, and in each
+Work that was steady before must return. Each activity passes through four tables at the end of this file, and in each
 the first rule that applies decides:
 
 ENDINGS  the application has ended or replaced the activity on purpose, so nothing is missing
 LOSSES   the activity is missing, or a part of it
 EXCUSES  the activity was not due, so its loss is only a remark
+SIGNS    the traffic shows why the activity is silent
 
 A rule is one function and one row. tests/unit/deploy/drills/test_rules.py has a case on each side of each threshold.
 """
@@ -17,8 +18,10 @@ from typing import Final, Generic, TypeVar
 
 import attrs
 
+from trivet_deploy.drills.checkers.causes import Cause
 from trivet_deploy.drills.recording import TrafficRecord, Wait
-from trivet_deploy.faults.activities import Activity, Rhythm, Work
+from trivet_deploy.faults.activities import NEVER, Activity, Rhythm, Work
+from trivet_deploy.faults.traffic import REDIRECTIONS, Summary
 
 # One process can write to the new primary while another still writes to the old one. Busy ones do so within this time.
 _WITHOUT_READONLY_S: Final = 1.0
@@ -48,10 +51,23 @@ _PHASE_SLOWDOWN: Final = 2
 _TAKER_IDLE_S: Final = 2.0
 # The rate of jobs varies with the machine's load, but falls below this share if a third of the workers are gone.
 _RATE_SHARE: Final = 0.7
+# Until the failover is known everywhere, sentinels and an endpoint lead a sound client to the faulty node, too.
+_NEWS_S: Final = 1.0
 # What `*` can stand for in another pattern: a token in base64, but no further part of a key.
 _TOKEN: Final = r"[\w+/=*-]*"
 _WORD: Final = re.compile(r"[A-Za-z*]+")
 DATA_MAY_BE_GONE: Final = "the data that it needs may be gone"
+_CAUSES_BY_REFUSAL: Final = {
+    "READONLY": Cause.OLD_PRIMARY,
+    "NOSCRIPT": Cause.MISSING_SCRIPT,
+    "NOAUTH": Cause.NO_LOGIN,
+    **dict.fromkeys(REDIRECTIONS, Cause.IGNORES_REDIRECT),
+}
+_CAUSES_BY_WORK: Final = {
+    Work.SUBSCRIPTION: Cause.NOT_RESUBSCRIBED,
+    Work.TRACKING: Cause.LOST_STATE,
+    Work.NOTIFICATIONS: Cause.NO_NOTIFICATIONS,
+}
 
 _Found = TypeVar("_Found")
 
@@ -70,7 +86,7 @@ class Lack:
     """What a rule of LOSSES has found. If only a part is missing, `detail` says which, and `cause` why."""
 
     detail: str = ""
-    cause: str | None = None
+    cause: Cause | None = None
 
 
 @attrs.frozen
@@ -79,9 +95,9 @@ class Loss:
 
     activity: Activity
     rule: Rule[Lack | None]
-    detail: str = ""
-    cause: str | None = None
-    excuse: str | None = None
+    detail: str
+    cause: Cause
+    excuse: str | None
 
     @property
     def text(self) -> str:
@@ -119,6 +135,17 @@ def may_end(activity: Activity, patterns: Collection[str]) -> bool:
     keys = [activity.name, *(activity.keys or ())]
     names = {name.lower() for key in keys for name in (activity.command, key, f"{activity.command} {key}".strip())}
     return any(each.lower() == name or fnmatchcase(name, each.lower()) for each in patterns for name in names)
+
+
+def needs_faulty_node(activity: Activity, wait: Wait, final: Summary) -> bool:
+    """Nobody sees the attempts to connect to a dead node. They show when the node returns, and the activity with it."""
+    later = next((each for each in final.activities if each.id == activity.id), activity)
+    return _has_connected_to_faulty(wait, final) and max(later.refused_s, later.worked_s) > wait.summary.time_s
+
+
+def _has_connected_to_faulty(wait: Wait, summary: Summary) -> bool:
+    since_s = max(wait.since_s, wait.started_s + _NEWS_S)
+    return any(summary.connected_s.get(str(port), NEVER) > since_s for port in wait.faulty_ports)
 
 
 class Comparison:
@@ -201,7 +228,8 @@ def _loss(case: Case) -> Loss | None:
         return None
     for rule in LOSSES:
         if lack := rule.find(case):
-            return Loss(case.now, rule, lack.detail, lack.cause, _excuse(case) if rule.find not in _FACTS else None)
+            cause = lack.cause or next(filter(None, (each.find(case) for each in SIGNS)), Cause.GAVE_UP)
+            return Loss(case.now, rule, lack.detail, cause, _excuse(case) if rule.find not in _FACTS else None)
     return None
 
 
@@ -267,12 +295,12 @@ def silent(case: Case) -> Lack | None:
 
 def kept_replica(case: Case) -> Lack | None:
     count = case.now.on_replica
-    return Lack(f"on {count} connection{'s' * (count > 1)} kept after READONLY", "old-primary") if count else None
+    return Lack(f"on {count} connection{'s' * (count > 1)} kept after READONLY", Cause.OLD_PRIMARY) if count else None
 
 
 def lost_setting(case: Case) -> Lack | None:
     lost = [each for each in case.old.state if each not in case.now.last_state]
-    return Lack(f"without {', '.join(lost)}", "lost-state") if lost else None
+    return Lack(f"without {', '.join(lost)}", Cause.LOST_STATE) if lost else None
 
 
 def fewer_waiters(case: Case) -> Lack | None:
@@ -309,9 +337,9 @@ def _fewer(case: Case, found: int, wanted: int, unit: str) -> Lack | None:
     # An application that has ended has no connections to count.
     if found >= wanted or case.wait.has_exited:
         return None
-    cause = "not-resubscribed" if case.old.work is Work.SUBSCRIPTION else "gave-up"
+    cause = Cause.NOT_RESUBSCRIBED if case.old.work is Work.SUBSCRIPTION else Cause.GAVE_UP
     is_stuck = any(port in case.wait.faulty_ports for port in case.now.waiters)
-    return Lack(f"{wanted - found} of {wanted} {unit}", "no-timeout" if is_stuck else cause)
+    return Lack(f"{wanted - found} of {wanted} {unit}", Cause.NO_TIMEOUT if is_stuck else cause)
 
 
 # Excuses.
@@ -346,6 +374,35 @@ def next_phase(case: Case) -> bool:
     return any(case.now.rhythm.pause_s <= max(_LATE_S, _PHASE_SLOWDOWN * each.span_s / each.beats) for each in phases)
 
 
+# Signs.
+
+
+def refused(case: Case) -> Cause | None:
+    # An early refusal that has not come again is no reason for the silence since then.
+    is_recent = case.now.refused_s > max(case.wait.since_s, case.wait.summary.time_s - case.wait.timeout_s)
+    return _CAUSES_BY_REFUSAL.get(case.now.refusal, Cause.REFUSED) if is_recent else None
+
+
+def other_database(case: Case) -> Cause | None:
+    new = (each for each in case.wait.summary.activities if each.first_s > case.wait.began_s)
+    has_moved = any(each.text == case.now.text and each.database != case.now.database for each in new)
+    return Cause.WRONG_DATABASE if has_moved else None
+
+
+def calls_faulty_node(case: Case) -> Cause | None:
+    # A client that has given up no request has had no error that could make it look for another node.
+    has_only_waited = case.now.stuck_at and case.wait.summary.unanswered == case.comparison.traffic.before.unanswered
+    return Cause.DEAD_NODE if _has_connected_to_faulty(case.wait, case.wait.summary) and not has_only_waited else None
+
+
+def still_waits(case: Case) -> Cause | None:
+    return Cause.NO_TIMEOUT if case.now.stuck_at or case.now.waits_at else None
+
+
+def returns_with_node(case: Case) -> Cause | None:
+    return Cause.DEAD_NODE if needs_faulty_node(case.now, case.wait, case.comparison.traffic.final) else None
+
+
 ENDINGS: Final = (
     Rule("unsubscribed", unsubscribed, "the application has unsubscribed"),
     Rule("renamed", renamed, "the same work goes on under a new name, or in another shard"),
@@ -363,6 +420,14 @@ EXCUSES: Final = (
     Rule("full-cache", full_cache, "the cache no longer misses"),
     Rule("next-phase", next_phase, "other work has followed"),
     Rule("lost-data", lost_data, DATA_MAY_BE_GONE),
+)
+SIGNS: Final = (
+    Rule("refused", refused, "a server has lately refused it"),
+    Rule("other-database", other_database, "the same work has begun in another database"),
+    Rule("calls-faulty-node", calls_faulty_node, "the application still connects to a faulty node"),
+    Rule("still-waits", still_waits, "a request or a subscription still waits"),
+    Rule("returns-with-node", returns_with_node, "it has come back only with the faulty node"),
+    Rule("kind-of-work", lambda case: _CAUSES_BY_WORK.get(case.now.work), "a new connection must ask for such work"),
 )
 # These losses do not rest on silence, and so have no excuse.
 _FACTS: Final = (kept_replica, lost_setting)

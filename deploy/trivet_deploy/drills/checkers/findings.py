@@ -5,7 +5,7 @@ from typing import Final
 
 import attrs
 
-from trivet_deploy.drills.checkers.application import Judgement, Result, has_failed, judge
+from trivet_deploy.drills.checkers.application import Judgement, Result, has_crashed, has_failed, judge
 from trivet_deploy.drills.checkers.availability import (
     Failover,
     Latencies,
@@ -14,7 +14,7 @@ from trivet_deploy.drills.checkers.availability import (
     measure_failovers,
     measure_latencies,
 )
-from trivet_deploy.drills.checkers.causes import cause_in
+from trivet_deploy.drills.checkers.causes import Cause
 from trivet_deploy.drills.checkers.consistency import (
     AppendCheck,
     CounterCheck,
@@ -103,9 +103,9 @@ class Findings:
     @property
     def advice(self) -> list[str]:
         """Return a line each for the likely cause of the application's failure and its remedy, if they are known."""
-        if self.application is None or self.application.explanation is None:
+        if self.application is None or (advice := self.application.advice) is None:
             return []
-        return [f"likely cause: {self.application.explanation}", f"remedy: {self.application.remedy}"]
+        return [f"likely cause: {advice.explanation}", f"remedy: {advice.remedy}"]
 
     @property
     def headline(self) -> Headline | None:
@@ -118,8 +118,8 @@ class Findings:
                 return Headline(Severity.NOT_RECOVERED, "not healed", "the servers do not serve all keys", _SEE_REPORT)
             return Headline(Severity.WRONG_DATA, self.anomalies[0], "the servers, not the application", _SEE_REPORT)
         severity, harm = _harm(judgement, record)
-        if cause := cause_in(self.recording.scenario, judgement.cause, judgement.own_error):
-            return Headline(severity, harm, cause.summary, cause.hint)
+        if advice := judgement.advice:
+            return Headline(severity, harm, advice.summary, advice.hint)
         return Headline(severity, harm, *_WITHOUT_VERDICT.get(judgement.result, (judgement.failures[0], _SEE_REPORT)))
 
     @property
@@ -155,15 +155,15 @@ def _harm(judgement: Judgement, record: ApplicationRecord) -> tuple[Severity, st
     if judgement.result is not Result.FAILED:
         return Severity.NO_VERDICT, str(judgement.result)
     run, check, wait = record.run, record.check, record.traffic.wait if record.traffic else None
-    has_exited = run is not None and not run.was_stopped and has_failed(run) and not run.timed_out
-    was_out_before = judgement.has_recovered is False and wait is not None and not wait.has_exited
+    has_exited = run is not None and has_crashed(run) and not run.timed_out
+    was_out_before = bool(judgement.missing) and wait is not None and not wait.has_exited
     check = None if record.has_lost_data else check
-    is_out = judgement.has_recovered is False or any(each.recovery_s is None for each in judgement.urls)
+    is_out = bool(judgement.missing) or any(each.recovery_s is None for each in judgement.urls)
     failed = sum(bool(each.error) for each in record.probes)
     harms = [
-        ((has_exited and not was_out_before) or judgement.cause == "exited", Severity.EXITED, "exited"),
+        ((has_exited and not was_out_before) or judgement.cause is Cause.EXITED, Severity.EXITED, "exited"),
         (
-            is_out and judgement.cause != "stays-away",
+            is_out and judgement.cause is not Cause.STAYS_AWAY,
             Severity.NOT_RECOVERED,
             f"not back in {wait.timeout_s:g} s" if wait else "not back",
         ),

@@ -14,6 +14,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.drills.checkers.availability import percentile
+from trivet_deploy.drills.checkers.causes import Cause
 from trivet_deploy.drills.recording import ApplicationRecord, Probe, Recording
 
 # People notice a delay of this length.
@@ -107,6 +108,10 @@ class Responses:
         return bool(self._limited)
 
     @property
+    def have_recovered(self) -> bool:
+        return all(each.recovery_s is not None for each in self.urls)
+
+    @property
     def slower_rate(self) -> float | None:
         """A rate of probes that the application's limit permits, if they have exceeded it."""
         accepted = sum(each.before.probes - each.before.failed for each in self.urls)
@@ -164,38 +169,38 @@ class Responses:
 
     def excused(self) -> Iterator[str]:
         """Yield a sentence for each URL that has begun to redirect or to answer 4xx, and has not failed for it."""
-        for url, probes in self._by_url.items() if self._application.has_lost_data else ():
+        for url, probes in self._by_url.items():
             usual = {each.status for each in probes if each.ended_s < self._began_s}
             statuses = {each.status for each in probes if not each.error} - usual
             if (status := max(statuses, default=0)) >= HTTPStatus.MULTIPLE_CHOICES:
                 yield f"{url} answers HTTP {status}, which the empty server may explain."
 
-    def cause_of_lasting_errors(self) -> str | None:
-        """Return a key of CAUSES if the last probe of a URL that has not recovered shows the reason."""
+    def cause_of_lasting_errors(self) -> Cause | None:
+        """Return a cause if the last probe of a URL that has not recovered shows the reason."""
         for result in (each for each in self.urls if each.recovery_s is None):
             last = self._by_url[result.url][-1]
             if last.has_hung and last.started_s > self._ended_s and not self._is_unrelated(last):
-                return "stuck"
+                return Cause.STUCK
             if last.error and HTTPStatus.MULTIPLE_CHOICES <= last.status < HTTPStatus.BAD_REQUEST:
-                return "redirects"
+                return Cause.REDIRECTS
         return None
 
-    def cause_of_hangs(self) -> str | None:
-        """Return a key of CAUSES if probes have hung."""
+    def cause_of_hangs(self) -> Cause | None:
+        """Return a cause if probes have hung."""
         probes = [each for each in self._application.probes if each.ended_s >= self._began_s]
         hung = [each for each in probes if each.has_hung and not self._is_unrelated(each)]
         if not hung:
             return None
         earlier = [each for each in probes if self._began_s < each.started_s < hung[0].started_s]
         timeouts = sum(each.latency_ms >= SLOW_PROBE_MS and each.ended_s < self._ended_s for each in earlier)
-        return "queue" if timeouts >= _TIMEOUTS_MIN else "hangs"
+        return Cause.QUEUE if timeouts >= _TIMEOUTS_MIN else Cause.HANGS
 
-    def cause_of_errors(self) -> str | None:
-        """Return a key of CAUSES if the errors have ended with the outage. Lasting ones do not tell their cause."""
-        if any(each.recovery_s is None for each in self.urls):
+    def cause_of_errors(self) -> Cause | None:
+        """Return a cause if the errors have ended with the outage. Lasting ones do not tell their cause."""
+        if not self.have_recovered:
             return None
         has_no_fallback = any(each.during.failed for each in self.urls if each.url in self._application.must_work)
-        return "no-fallback" if has_no_fallback else "no-retry"
+        return Cause.NO_FALLBACK if has_no_fallback else Cause.NO_RETRY
 
     def _is_unrelated(self, probe: Probe) -> bool:
         return probe.error in self._unrelated[self._url_of(probe)]

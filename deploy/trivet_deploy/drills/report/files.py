@@ -82,7 +82,9 @@ class Report:
         self._drills.append((headline.severity if headline else math.inf, row, section))
         self._drills.sort(key=lambda each: each[0])
         name = f"{number:02}-{recording.scenario}-{recording.target}.json"
-        (self._folder / name).write_text(json.dumps(attrs.asdict(findings, value_serializer=_without_keys)))
+        content = attrs.asdict(findings, value_serializer=_without_keys)
+        content["application"] = findings.application and findings.application.as_json()
+        (self._folder / name).write_text(json.dumps(content))
         summary = summary_table([row for _, row, _ in self._drills])
         write_sections(self.page, self._heading, summary, [each for _, _, each in self._drills])
 

@@ -6,7 +6,14 @@ from typing import Final
 
 import attrs
 
-from trivet_deploy.drills.checkers.application import Judgement, Result, activities_text, ending, fails_drill
+from trivet_deploy.drills.checkers.application import (
+    Judgement,
+    Result,
+    TrafficFigures,
+    activities_text,
+    ending,
+    fails_drill,
+)
 from trivet_deploy.drills.checkers.findings import Findings
 from trivet_deploy.drills.checkers.responses import SLOW_PROBE_MS, ProbeFigures, UrlResult
 from trivet_deploy.drills.output import find_errors, likely_error
@@ -100,7 +107,7 @@ def summary_row(findings: Findings) -> SummaryRow:
         "scenario": recording.scenario,
         "target": recording.target_text,
         "result": verdict(findings),
-        "application out": "" if judgement is None else _outage_text(judgement),
+        "application out": "" if judgement is None else _outage_text(judgement.traffic),
         "writes stopped": seconds_text(max(map(sum, _outage_durations(findings)))),
         "lost writes": f"{len(findings.lost_writes)} of {findings.acknowledged_writes}",
         "stale reads": str(len(findings.stale_reads)),
@@ -130,7 +137,7 @@ def budget_cells(findings: Findings) -> dict[str, str]:
     if not phases and application and application.traffic and ended_s is not None:
         recoveries_s = [max([0.0, *(gap.ended_s - ended_s for gap in application.traffic.gaps)])]
     slowest = delay_text(max(each.slowest_ms for each in phases)) if phases else ""
-    has_recovered = judgement.has_recovered is not False and None not in recoveries_s
+    has_recovered = not judgement.missing and None not in recoveries_s
     longest_s = max((each for each in recoveries_s if each is not None), default=None)
     wait = application.traffic.wait if application and application.traffic else None
     unseen = f"over {wait.timeout_s:g} s" if wait and not wait.has_exited else "never"
@@ -177,10 +184,11 @@ def printed_errors(findings: Findings) -> list[str]:
 
 def _problems(findings: Findings) -> list[str]:
     application = findings.application or Judgement(Result.PASSED, [])
+    figures = application.traffic
     found = {
         f"application {application.result}": application.failures,
         # The next request can equal one that has failed, so this is only a hint.
-        "writes sent again": application.resent_writes and not findings.recording.has_budget,
+        "writes sent again": figures and figures.resent_writes and not findings.recording.has_budget,
         **dict.fromkeys(application.excesses, True),
         "only partly tested": application.remarks and not application.failures,
     }
@@ -200,8 +208,8 @@ def server_problems(findings: Findings) -> list[str]:
     return [problem for problem, evidence in found.items() if evidence]
 
 
-def _outage_text(judgement: Judgement) -> str:
-    return "did not recover" if judgement.has_recovered is False else seconds_text(judgement.outage_s)
+def _outage_text(figures: TrafficFigures | None) -> str:
+    return "did not recover" if figures and figures.missing else seconds_text(figures.outage_s if figures else None)
 
 
 def _counts_text(counts: Mapping[str, int]) -> str:
@@ -241,12 +249,14 @@ def _probes_note(findings: Findings) -> str:
 
 
 def traffic_rows(traffic: TrafficRecord, judgement: Judgement) -> Iterator[Row]:
-    shard = f"its shard was out for {seconds_text(judgement.shard_outage_s)}"
-    yield Row(("outage", f"{_outage_text(judgement)}; {shard}"), not judgement.has_recovered)
-    errors = Counter(judgement.errors) + Counter({"no reply": judgement.unanswered_requests or 0})
+    if (figures := judgement.traffic) is None:
+        return
+    shard = f"its shard was out for {seconds_text(figures.shard_outage_s)}"
+    yield Row(("outage", f"{_outage_text(figures)}; {shard}"), not figures.has_recovered)
+    errors = Counter(figures.errors) + Counter({"no reply": figures.unanswered_requests})
     yield Row(("errors", _counts_text(errors) or "none on its connections"))
-    yield Row(("reconnections", str(judgement.reconnections)))
-    resent = _counts_text(judgement.resent_writes or {})
+    yield Row(("reconnections", str(figures.reconnections)))
+    resent = _counts_text(figures.resent_writes)
     doubt = "equaled a write that had got no reply. If they were retries, they may have run twice."
     yield Row(("writes sent again", f"{resent} {doubt}" if resent else "none"))
     yield Row(("tested", printable(activities_text(traffic.expected))))
@@ -254,7 +264,7 @@ def traffic_rows(traffic: TrafficRecord, judgement: Judgement) -> Iterator[Row]:
 
 
 def _application_rows(application: ApplicationRecord, findings: Findings) -> Iterator[Row]:
-    if application.traffic and findings.application and findings.application.outage_s is not None:
+    if application.traffic and findings.application:
         yield from traffic_rows(application.traffic, findings.application)
         for each in findings.application.missing[:_ERRORS_SHOWN]:
             yield Row(("missing", printable(f"{each.name}: {each.reason}")), is_bad=True)

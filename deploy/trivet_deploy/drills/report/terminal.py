@@ -94,7 +94,7 @@ def _application_lines(findings: Findings) -> Iterator[str]:
     application, judgement = findings.recording.application, findings.application
     if application is None or judgement is None:
         return
-    if application.traffic and judgement.outage_s is not None:
+    if application.traffic:
         rows = (row.cells for row in traffic_rows(application.traffic, judgement))
         yield from (f"{label}: {text}" for label, text in rows if label and text != "none")
     for name, command in application.commands.items():

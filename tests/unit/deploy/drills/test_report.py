@@ -10,8 +10,8 @@ from pathlib import Path
 import attrs
 import pytest
 
-from trivet_deploy.drills.checkers.application import Judgement, Missing, Result
-from trivet_deploy.drills.checkers.causes import CAUSES
+from trivet_deploy.drills.checkers.application import Judgement, Missing, Result, TrafficFigures
+from trivet_deploy.drills.checkers.causes import Cause
 from trivet_deploy.drills.checkers.findings import Findings, evaluate
 from trivet_deploy.drills.recording import (
     FAULT,
@@ -284,8 +284,9 @@ def test_a_failure_keeps_its_error_remedy_and_verdict_in_13_rows(
     output = [Line(2 + 2 * number, f"{padding}OSError: [red]<b>\x1b[2J{number}") for number in range(min(count, 20))]
     missing = [Missing(f"GET key{number}", 2 + 2 * number) for number in range(count)]
     failures = [f"{each.name} is missing{padding}" for each in missing]
-    cause, remedy = CAUSES["dead-node"].explanation, CAUSES["dead-node"].remedy
-    judgement = Judgement(Result.FAILED, failures, "dead-node", cause, remedy, ["untested"] * count, missing=missing)
+    cause, traffic = Cause.DEAD_NODE, TrafficFigures(False, 1, 1, {}, 0, 0, {}, missing)
+    remedy = cause.advice.remedy
+    judgement = Judgement(Result.FAILED, failures, cause, cause.advice, ["untested"] * count, traffic)
     findings.recording.application = ApplicationRecord(attrs.evolve(STOPPED, output=output), probes=PROBES)
     findings = attrs.evolve(findings, application=judgement, application_failures=failures)
     print_findings(Terminal(file=(file := io.StringIO()), width=80), findings)

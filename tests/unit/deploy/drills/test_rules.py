@@ -9,7 +9,7 @@ from pathlib import Path
 import attrs
 import pytest
 
-from trivet_deploy.drills.checkers.causes import CAUSES
+from trivet_deploy.drills.checkers.causes import Cause
 from trivet_deploy.drills.checkers.comparison import ENDINGS, EXCUSES, LOSSES, Comparison, is_due, is_refused, is_steady
 from trivet_deploy.drills.recording import TrafficRecord, Wait
 from trivet_deploy.faults.activities import Activity, Rhythm, Work
@@ -181,5 +181,5 @@ def test_a_new_session_in_another_shard_is_no_new_work():
 
 def test_the_specification_names_each_rule_and_cause():
     text = (Path(__file__).parents[4] / "docs/specification/drills.md").read_text()
-    names = [*(rule.name for rule in (*ENDINGS, *LOSSES, *EXCUSES)), *CAUSES]
+    names = [*(rule.name for rule in (*ENDINGS, *LOSSES, *EXCUSES)), *Cause]
     assert [name for name in names if f"`{name}`" not in text] == []

@@ -248,7 +248,7 @@ def test_an_error_in_the_reply_of_exec_belongs_to_its_command(drill, results, er
     drill.connect(NEW, *transaction(*results))
     drill.wait()
     judgement = drill.findings().application
-    assert (judgement.errors, [each.name for each in judgement.missing]) == (errors, missing)
+    assert (judgement.traffic.errors, [each.name for each in judgement.missing]) == (errors, missing)
 
 
 @pytest.mark.parametrize(
@@ -358,7 +358,7 @@ def test_a_report_has_no_key_behind_a_pattern(drill, tmp_path):
     drill.connect(NEW, write)
     drill.wait()
     Report(tmp_path).add(findings := drill.findings())
-    assert findings.application.resent_writes == {"SET {b}:session:*": 1}
+    assert findings.application.traffic.resent_writes == {"SET {b}:session:*": 1}
     assert [path for path in tmp_path.iterdir() if "SessionOfAda" in path.read_text()] == []
 
 
@@ -428,8 +428,8 @@ def test_the_cause_of_silence_is_what_the_application_has_shown(drill, *, printe
     drill.traffic.totals.connected_s.clear()
     drill.wait(20)
     judgement = drill.findings(run=attrs.evolve(STOPPED, output=[Line(2, printed)]), probes=probes).application
-    assert (judgement.cause, judgement.explanation[: len(explanation)]) == (cause, explanation)
-    assert "--recovery-timeout" in judgement.remedy
+    assert (judgement.cause, judgement.advice.explanation[: len(explanation)]) == (cause, explanation)
+    assert "--recovery-timeout" in judgement.advice.remedy
 
 
 @pytest.mark.parametrize(
@@ -502,7 +502,8 @@ def test_a_write_that_is_sent_again_fails_only_with_the_check(drill):
     drill.connect(NEW, SET, ("RPUSH b 2", ":3"), ("RPUSH b 2", ":4"))
     drill.wait()
     judgement = drill.findings().application
-    assert (judgement.resent_writes, judgement.errors, judgement.reconnections) == ({"RPUSH b": 1}, {"OOM": 1}, 1)
+    figures = judgement.traffic
+    assert (figures.resent_writes, figures.errors, figures.reconnections) == ({"RPUSH b": 1}, {"OOM": 1}, 1)
     assert verdict(drill.findings()) == "passed, but writes sent again"
     assert drill.findings(check=CommandRecord("false", 1, 9)).application.cause == "repeated-write"
 
