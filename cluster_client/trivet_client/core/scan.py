@@ -56,11 +56,11 @@ def _parse_ranges(text: str) -> frozenset[int]:
 
 
 class ScanPlan:
-    """The state of one scan."""
+    """The state of one scan. With `only_slot`, it needs no other slot."""
 
-    def __init__(self) -> None:
+    def __init__(self, only_slot: int | None = None) -> None:
         # Slots that need a pass of their owner, and slots that only need a pass of the target of their migration.
-        self._unscanned = set(range(SLOT_COUNT))
+        self._unscanned = set(range(SLOT_COUNT)) if only_slot is None else {only_slot}
         self._forwarded: dict[int, Address] = {}
         # The slots that the current pass can still complete.
         self.covered: set[int] = set()
@@ -76,7 +76,7 @@ class ScanPlan:
         """Return the node to scan: its address as other nodes name it, or a slot that it owns."""
         if not self._has_started and not topology.failed:
             # Slots that were never assigned have no keys. Those of a failed node can look the same.
-            self._unscanned = {slot for slot in self._unscanned if topology.owners[slot] is not None}
+            self._unscanned = {slot for slot in self._unscanned if topology.owners[slot] is not None} or self._unscanned
         self._has_started, self._holdings = True, None
         target = next(iter(self._forwarded.values()), None)
         self._arriving = {slot for slot, address in self._forwarded.items() if address == target}

@@ -15,6 +15,7 @@ from trivet_client.dispatcher import Dispatcher
 from trivet_client.errors import ClusterUnavailable, ConnectionLost, ServerError
 from trivet_client.redis_py.cancellation import Cancellation
 from trivet_client.redis_py.plans import Words
+from trivet_client.redis_py.prefixes import FLUSHES, OVER_ALL_KEYS
 from trivet_client.redis_py.runner import KeyIteration, Runner
 from trivet_client.redis_py.settings import Settings
 from trivet_client.redis_py.sources import handshake, shared_dispatcher
@@ -27,6 +28,7 @@ _CHANGES: Final = {b"SELECT": ("db",), b"CLIENT SETNAME": ("client_name",), b"AU
 _TRANSACTION_ENDS: Final = frozenset({b"EXEC", b"DISCARD"})
 # These commands cannot join a batch.
 _ALONE: Final = frozenset({b"MULTI", b"WATCH", b"UNWATCH", b"QUIT", b"SCAN", *_TRANSACTION_ENDS, *KINDS, *_CHANGES})
+_ALONE_WITH_PREFIX: Final = _ALONE | OVER_ALL_KEYS
 
 
 class Conversation:
@@ -38,6 +40,7 @@ class Conversation:
         self.subscriptions: Subscriptions | None = None
         self._cancellation = Cancellation()
         self._runner = Runner(settings, shared, self._cancellation)
+        self._alone = _ALONE if settings.prefix is None else _ALONE_WITH_PREFIX
         self._queued: list[Words] | None = None
         self._watched: WatchedKeys | None = None
 
@@ -87,7 +90,7 @@ class Conversation:
                 if self._queued is not None and name not in _TRANSACTION_ENDS:
                     self._queued.append(words)
                     replies.append(b"QUEUED")
-                elif name in _ALONE or (name == b"PING" and self.subscriptions is not None):
+                elif name in self._alone or (name == b"PING" and self.subscriptions is not None):
                     if batch:
                         replies += await self._run(batch)
                         batch, has_run = [], True
@@ -95,7 +98,7 @@ class Conversation:
                         replies.append(await self._run_alone(name, words, replies, iteration))
                     except ServerError as error:
                         replies.append(error)
-                    has_run |= name == b"EXEC"
+                    has_run |= name == b"EXEC" or name in FLUSHES
                 else:
                     batch.append(words)
             if batch:
@@ -126,6 +129,8 @@ class Conversation:
             return [b"pong", b"".join(arguments)]
         if name == b"SCAN":
             return await self._runner.scan(words, iteration)
+        if name in OVER_ALL_KEYS:
+            return await self._runner.over_all_keys(words)
         if name == b"MULTI":
             self._queued = []
         elif name == b"WATCH":
@@ -154,6 +159,8 @@ class Conversation:
         return outcome.error
 
     async def _watch(self, keys: Words) -> None:
+        if (prefix := self._runner.settings.prefix) is not None:
+            keys = prefix.added(keys)
         if self._watched is not None:
             await self._watched.add(keys)
             return
@@ -187,7 +194,8 @@ class Conversation:
 
     def _subscribed(self, first_topics: Sequence[Topic]) -> Subscriptions:
         if self.subscriptions is None:
-            self.subscriptions = Subscriptions(self._runner.dispatcher, self.replies, first_topics)
+            runner = self._runner
+            self.subscriptions = Subscriptions(runner.dispatcher, self.replies, first_topics, runner.settings.prefix)
             if self.is_closed:
                 self.subscriptions.close()
         return self.subscriptions

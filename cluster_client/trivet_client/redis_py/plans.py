@@ -58,9 +58,9 @@ def plan_commands(
         if route is None or route.reach not in (Reach.REFUSED, Reach.PRIMARIES, Reach.NODES):
             planned.append(_on_one_shard(maker, words, allows_split))
         elif route.reach is Reach.REFUSED:
-            planned.append(_refused(f"ERR trivet_client cannot run {_title(words)} in a cluster. {route.note}"))
+            planned.append(refused(f"ERR trivet_client cannot run {_title(words)} in a cluster. {route.note}"))
         elif route.reach is Reach.NODES and in_transaction:
-            planned.append(_refused(f"ERR {_title(words)} must reach the replicas too: send it outside a transaction"))
+            planned.append(refused(f"ERR {_title(words)} must reach the replicas too: send it outside a transaction"))
         else:
             # No node redirects such a command, so only a new topology shows a new shard.
             topology = topology or (yield dispatcher.refresh())
@@ -75,10 +75,10 @@ def _on_one_shard(maker: CallMaker, words: Words, allows_split: bool) -> Plan:
     except CrossSlotError as error:
         split = SPLITS.get(words[0].upper())
         if split is None or (len(words) - 1 - split.trailing) % split.step:
-            return _refused(str(error))
+            return refused(str(error))
         return _by_slot(maker, words, split)
     except ValueError:
-        return _refused(f"ERR trivet_client cannot run {_title(words)} here: calls share connections")
+        return refused(f"ERR trivet_client cannot run {_title(words)} here: calls share connections")
     if call.waits_for_index and (slot := cursor_slot(words)) is not None:
         call.slot, call.primary_only = slot, True
     elif len(words) > 2 and words[0] == b"EVALSHA" and (script := SCRIPTS.get(words[1])) is not None:
@@ -121,7 +121,7 @@ def _on_all(dispatcher: Dispatcher, words: Words, route: Route, topology: Topolo
     return Plan(calls, lambda replies: refusal or route.join([*replies, *outcomes], words))
 
 
-def _refused(text: str) -> Plan:
+def refused(text: str) -> Plan:
     return Plan((), lambda _: ErrorReply(text))
 
 

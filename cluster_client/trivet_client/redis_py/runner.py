@@ -5,6 +5,7 @@ another process would accept it, and skip elements. So the cursor that redis-py 
 its lowest bits. If another process answers, the reply is an empty page with a cursor that starts the scan again.
 """
 
+import re
 import zlib
 from collections.abc import Sequence
 from functools import cached_property
@@ -13,17 +14,22 @@ from typing import Any, Final, cast
 from attrs import evolve
 
 from trivet_client.core.batch import Policy
-from trivet_client.core.calls import Call
+from trivet_client.core.calls import Call, TransactionCall
 from trivet_client.core.link import Link
 from trivet_client.dispatcher import Dispatcher
+from trivet_client.errors import ClusterUnavailable, ConnectionLost, ServerError
 from trivet_client.redis_py.plans import Plan, Words, plan_commands
+from trivet_client.redis_py.prefixes import FROM_KEYS, KeyPrefix
 from trivet_client.redis_py.replies import check_outcomes
 from trivet_client.redis_py.settings import Settings
+from trivet_client.redis_py.sources import shared_dispatcher
 from trivet_client.scans import Scan, run_id_behind, scan_keys, scan_shard
 from trivet_wire.reply_reader import Reply
 
 _SCANS_OF_A_KEY: Final = frozenset({b"SSCAN", b"HSCAN", b"ZSCAN"})
 _MARKS: Final = 1 << 24
+# The keys that a step of a scan for a prefix looks at. Most of them may have other prefixes.
+_STEP_KEYS: Final = 1000
 
 
 class KeyIteration:
@@ -40,6 +46,7 @@ class Runner:
         self.settings = settings
         self.dispatcher = shared.with_policy(policy)
         self._shared = shared
+        self._policy = policy
         self._latest_mark: tuple[Link | None, int] = None, 1
 
     @cached_property
@@ -61,7 +68,8 @@ class Runner:
 
     async def plan(self, commands: Sequence[Words], dispatcher: Dispatcher, in_transaction: bool = False) -> list[Plan]:
         commands = [_without_mark(words) if words[0].upper() in _SCANS_OF_A_KEY else words for words in commands]
-        steps = plan_commands(cast(Any, dispatcher), commands, self.settings.splits_transactions, in_transaction)
+        planner = plan_commands if self.settings.prefix is None else self.settings.prefix.plan_commands
+        steps = planner(cast(Any, dispatcher), commands, self.settings.splits_transactions, in_transaction)
         result = None
         while True:
             try:
@@ -83,14 +91,56 @@ class Runner:
 
     async def scan(self, words: Words, iteration: KeyIteration | None) -> Reply:
         """Return the reply to SCAN. With an `iteration`, the cursor only tells whether more pages follow."""
+        if iteration is None and (not self.dispatcher.clustered or len(words) < 2):
+            return (await self.run([words], self.dispatcher))[0]
+        prefix, calls = self.settings.prefix, self.dispatcher.calls
+        options, slot = (words[2:], None) if prefix is None else (prefix.scan_options(words[2:]), prefix.slot)
         if iteration is not None:
             # The iteration can outlive this connection.
-            scan = iteration.scan = iteration.scan or scan_keys(self._shared, [*words[2:]], list)
+            scan = iteration.scan = iteration.scan or scan_keys(self._shared, [*options], list, slot)
             page = await scan.next_page()
-            return [b"0" if scan.is_done else b"1", page]
-        if self.dispatcher.clustered and len(words) > 1:
-            return await scan_shard(self.dispatcher, words[1], tuple(words[2:]))
-        return (await self.run([words], self.dispatcher))[0]
+            cursor = b"0" if scan.is_done else b"1"
+        elif prefix is not None and slot is not None:
+            step = TransactionCall([calls.call((*words[:2], *options)), prefix.anchor(calls)], slot)
+            cursor, page = _checked((await self.dispatcher.reply(step))[0])
+        else:
+            cursor, page = await scan_shard(self.dispatcher, words[1], tuple(options))
+        return [cursor, page if prefix is None else prefix.removed(page)]
+
+    async def over_all_keys(self, words: Words) -> Reply:
+        """Return the reply to a command of `prefixes.OVER_ALL_KEYS`. Raises ClientError."""
+        prefix, name = self.settings.prefix, words[0].upper()
+        assert prefix is not None
+        pattern = prefix.pattern_for(words)
+        if name in FROM_KEYS:
+            keys = {key.removeprefix(prefix.text) async for key in _scan_for(pattern, prefix, self._shared)}
+            return FROM_KEYS[name](list(keys))
+        databases = [self._shared]
+        if name == b"FLUSHALL" and not prefix.has_databases:
+            info = _checked((await self.run([[b"INFO", b"keyspace"]], self.dispatcher))[0])
+            changes = [{"db": number, "database": None} for number in re.findall(rb"^db(\d+):", info, re.MULTILINE)]
+            databases = [await shared_dispatcher(self.settings.changed(each)) for each in changes]
+        await self._flush(pattern, prefix, databases)
+        return b"OK"
+
+    async def _flush(self, pattern: bytes, prefix: KeyPrefix, databases: Sequence[Dispatcher]) -> None:
+        has_deleted = False
+        try:
+            for shared in databases:
+                scan = _scan_for(pattern, prefix, shared)
+                while not scan.is_done:
+                    keys = filter(prefix.of_any_database.match, await scan.next_page())
+                    # A command with several keys would wait while their slot is half moved.
+                    if calls := [shared.calls.call((b"UNLINK", key)) for key in keys]:
+                        await shared.with_policy(self._policy).run(calls)
+                        check_outcomes(calls)
+                        has_deleted = True
+                        for call in calls:
+                            call.reply()
+        except ClusterUnavailable as error:
+            if has_deleted:
+                raise ConnectionLost(f"some keys have been deleted, but {error}") from None
+            raise
 
     async def _with_mark(self, given: bytes, reply: list[Reply], call: Call) -> Reply:
         next_cursor, page = int(reply[0]), reply[1]
@@ -110,6 +160,16 @@ class Runner:
             mark = zlib.crc32(process.encode()) % (_MARKS - 1) + 1
             self._latest_mark = call.link, mark
         return mark
+
+
+def _scan_for(pattern: bytes, prefix: KeyPrefix, shared: Dispatcher) -> Scan[bytes]:
+    return scan_keys(shared, [b"MATCH", pattern, b"COUNT", _STEP_KEYS], list, prefix.slot)
+
+
+def _checked(reply: Reply) -> Reply:
+    if isinstance(reply, Exception):
+        raise ServerError(str(reply))
+    return reply
 
 
 def _without_mark(words: Words) -> Words:

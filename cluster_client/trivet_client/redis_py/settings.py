@@ -16,6 +16,7 @@ from redis.connection import parse_url as parse_url_of_redis_py
 from trivet_client import urls
 from trivet_client.core.sources import Source
 from trivet_client.options import NAMES_OF_REDIS_PY, Credentials, Options, as_options
+from trivet_client.redis_py.prefixes import KeyPrefix
 from trivet_wire.addresses import Address
 
 _OBJECTS: Final = frozenset({"tls", "credentials", "credentials_refresh_s", "address_remap", "near_cache", "on_event"})
@@ -23,7 +24,7 @@ _PLACE: Final = frozenset({"host", "port", "path", "ssl", "further_hosts", "sent
 # The pool of redis-py takes `max_connections`.
 _OURS: Final = frozenset(
     {*fields_dict(Options), *NAMES_OF_REDIS_PY, *_PLACE, "credential_provider", "split_transactions"}
-    | {"sentinel_username", "sentinel_password"}
+    | {"sentinel_username", "sentinel_password", "key_prefix", "db_as_prefix"}
 )
 _IGNORED: Final = urls.IGNORED | {"driver_info": urls.IGNORED["lib_name"]}
 _REFUSED: Final = frozenset({"redis_connect_func", "command_packer", "socket_type", "cache", "cache_config"})
@@ -41,6 +42,9 @@ class Settings:
         self._arguments = arguments
         self._is_async = is_async
         query = {name: value for name, value in arguments.items() if name not in _PLACE}
+        common = query.pop("key_prefix", b"")
+        if not isinstance(common, str | bytes):
+            raise TypeError("key_prefix must be str or bytes")
         query |= {name: value.value for name, value in query.items() if isinstance(value, Enum)}
         # The URL would replace the bytes of a password that are no UTF-8. This raises ValueError instead.
         query |= {name: value.decode() for name, value in query.items() if isinstance(value, bytes)}
@@ -49,15 +53,21 @@ class Settings:
             objects["credentials"] = partial(
                 _async_credentials if is_async and _has_async(provider) else _credentials, provider
             )
-        split = str(query.pop("split_transactions", False)).lower()
-        if split not in urls.BOOLEANS:
-            raise ValueError("split_transactions must be true or false")
-        self.splits_transactions = urls.BOOLEANS[split]
+        self.splits_transactions = _take_flag(query, "split_transactions")
+        db_as_prefix = _take_flag(query, "db_as_prefix")
         self.url = urls.parse_url(f"{_place(arguments)}?{urlencode(query)}", objects, trusts_system=True)
         self.options = as_options(self.url.options)
         self.sentinel_options = as_options(self.url.sentinel_options)
         if self.url.group == "":
             raise ValueError("the URL must name a group: redis+sentinel://host:port/group")
+        self.prefix: KeyPrefix | None = None
+        # The settings of the sockets, if they are not these. So any number of prefixes share one client.
+        self.unprefixed: Settings | None = None
+        if common or db_as_prefix:
+            database = self.options.database if db_as_prefix else None
+            self.prefix = KeyPrefix(common.encode() if isinstance(common, str) else common, database)
+            changes = {"db": 0, "database": None} if db_as_prefix else {}
+            self.unprefixed = self.changed(changes | {"key_prefix": None, "db_as_prefix": None})
 
     def changed(self, changes: Mapping[str, Any]) -> "Settings":
         """Return the settings with other arguments, where None is the default. Raises ValueError."""
@@ -69,6 +79,13 @@ def settings_of(arguments: Mapping[str, Any], is_async: bool) -> Settings:
     # The settings keep their arguments alive, so no other object can get the id of one.
     key = is_async, frozenset((name, _as_key(value)) for name, value in arguments.items())
     return _SETTINGS.get(key) or _SETTINGS.setdefault(key, Settings(arguments, is_async))
+
+
+def _take_flag(query: dict[str, Any], name: str) -> bool:
+    text = str(query.pop(name, False)).lower()
+    if text not in urls.BOOLEANS:
+        raise ValueError(f"{name} must be true or false")
+    return urls.BOOLEANS[text]
 
 
 def _as_key(value: object) -> Hashable:

@@ -22,6 +22,7 @@ _RANDOM: Final = random.SystemRandom()
 
 async def shared_dispatcher(settings: Settings) -> Dispatcher:
     """Raises ClusterUnavailable or ServerError if the one address of the settings does not tell what it is."""
+    settings = settings.unprefixed or settings
     return _DISPATCHERS.get(settings) or _DISPATCHERS.setdefault(settings, await _new_dispatcher(settings))
 
 

@@ -107,9 +107,16 @@ def scan_shard(dispatcher: Dispatcher, cursor: Argument, options: tuple[Argument
     return [b"%d" % position, keys]
 
 
-def scan_keys(dispatcher: Dispatcher, options: list[Argument], convert: Callable[[Any], Iterable[T]]) -> "Scan[T]":
-    """Return the scan of all keys. `options` are those of SCAN, and `convert` gets each page."""
-    return (_ClusterScan if dispatcher.clustered else Scan)(dispatcher, ["SCAN"], options, convert)
+def scan_keys(
+    dispatcher: Dispatcher, options: list[Argument], convert: Callable[[Any], Iterable[T]], only_slot: int | None = None
+) -> "Scan[T]":
+    """Return the scan of all keys. `options` are those of SCAN, and `convert` gets each page.
+
+    If the options match only keys of one slot, `only_slot` spares the other shards.
+    """
+    if dispatcher.clustered:
+        return _ClusterScan(ScanPlan(only_slot), dispatcher, ["SCAN"], options, convert)
+    return Scan(dispatcher, ["SCAN"], options, convert)
 
 
 def run_id_behind(dispatcher: Dispatcher, call: Call) -> str | None:
@@ -188,9 +195,9 @@ class Scan(Generic[T]):
 class _ClusterScan(Scan[T]):
     """SCAN on the nodes that the plan chooses."""
 
-    def __init__(self, *arguments: Any) -> None:
+    def __init__(self, plan: ScanPlan, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._plan = ScanPlan()
+        self._plan = plan
         # The node of the present pass, and its slots if it refuses CLUSTER NODES.
         self._node: Address | None = None
         self._assumed: Holdings | None = None

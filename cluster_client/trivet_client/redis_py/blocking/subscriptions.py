@@ -12,6 +12,7 @@ from trivet_client.core.machine import Until
 from trivet_client.core.subscriber import Addition, Subscriber
 from trivet_client.errors import ClusterUnavailable
 from trivet_client.redis_py.plans import Words
+from trivet_client.redis_py.prefixes import KeyPrefix, PrefixedTopics
 from trivet_client.sync.dispatcher import Dispatcher
 from trivet_client.sync.runtime import catch_up
 from trivet_wire.reply_reader import Reply
@@ -31,13 +32,16 @@ class Confirmations(list[Reply]):
 class Subscriptions:
     """Appends messages to `replies`, the unread replies of the connection."""
 
-    def __init__(self, dispatcher: Dispatcher, replies: deque[Reply], first_topics: Sequence[Topic]) -> None:
+    def __init__(
+        self, dispatcher: Dispatcher, replies: deque[Reply], first_topics: Sequence[Topic], prefix: KeyPrefix | None
+    ) -> None:
+        self._prefixed = None if prefix is None else PrefixedTopics(prefix)
         self._replies = replies
         self._topics: dict[Topic, None] = {}
         # From change() until resume(), so that no message overtakes the confirmation of its topic.
         self._is_paused = False
         self._shell = dispatcher.runtime.shell()
-        self._subscriber = Subscriber(dispatcher.options.retry_timeout_s, first_topics)
+        self._subscriber = Subscriber(dispatcher.options.retry_timeout_s, self._at_server(first_topics))
         self._shell.apply(self._subscriber.start, self._shell.machine)
 
     def close(self) -> None:
@@ -49,7 +53,7 @@ class Subscriptions:
         self._shell.apply(self._take, math.inf)
         if is_removal := b"UN" in name:
             topics = topics or [topic for topic in self._topics if topic.kind == KINDS[name]]
-            self._shell.apply(self._subscriber.remove, topics)
+            self._remove(topics)
         else:
             self._add(topics)
         # A server counts shard channels apart from the other topics.
@@ -94,19 +98,28 @@ class Subscriptions:
         return True
 
     def _add(self, topics: list[Topic]) -> None:
-        shell, subscriber, addition = self._shell, self._subscriber, Addition(topics)
+        sources = self._at_server(topics)
+        shell, subscriber, addition = self._shell, self._subscriber, Addition(sources)
 
         def has_ended() -> bool:
             return addition.is_confirmed or subscriber.is_done or addition.error is not None
 
         try:
-            shell.apply(subscriber.add, topics, addition)
+            shell.apply(subscriber.add, sources, addition)
             shell.run(Until(subscriber.signal, has_ended))
         finally:
             shell.apply_soon(subscriber.abandon, addition)
         if addition.error is not None:
-            shell.apply(subscriber.remove, [topic for topic in topics if topic not in self._topics])
+            self._remove([topic for topic in topics if topic not in self._topics])
             raise addition.error
+        if self._prefixed is not None:
+            self._prefixed.add(topics)
+
+    def _remove(self, topics: list[Topic]) -> None:
+        self._shell.apply(self._subscriber.remove, topics if self._prefixed is None else self._prefixed.remove(topics))
+
+    def _at_server(self, topics: Sequence[Topic]) -> list[Topic]:
+        return list(topics) if self._prefixed is None else self._prefixed.at_server(topics)
 
     def _has_news(self) -> bool:
         subscriber = self._subscriber
@@ -118,7 +131,7 @@ class Subscriptions:
         while self._subscriber.inbox and limit > 0:
             limit -= 1
             if isinstance(entry := self._subscriber.take(), list):
-                self._replies.append(entry)
+                self._replies += (entry,) if self._prefixed is None else self._prefixed.messages(entry)
 
 
 def topics_of(name: bytes, words: Words) -> list[Topic]:
