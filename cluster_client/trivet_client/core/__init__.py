@@ -7,6 +7,7 @@ placement        chooses each call's link, and states the promise about order
 flight           the requests that a batch has under way, and what their replies mean
 shards           whether a shard is well, suspect or down; its probe, its queue of waiting batches, and its outages
 order            which commands of a pipeline may be repeated without changing their order
+stages           lets a push or a message of a pipeline wait for the earlier writes
 sessions         after a lost reply, asks a shard with synchronous replication what has run
 bookmarks        after a break, asks a primary what a watch or a subscription has missed
 near_cache       replies that the server promises to invalidate
