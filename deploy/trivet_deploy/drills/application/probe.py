@@ -6,22 +6,21 @@ meet only one request, and no pool of the application would run empty.
 
 import os
 import re
-import string
-import time
 from bisect import insort
 from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import cache
 from http import HTTPStatus
+from http.cookiejar import CookieJar, DefaultCookiePolicy
 from itertools import cycle
 from typing import Final
-from urllib.parse import quote, urlsplit
+from urllib.parse import urlsplit
 
 import attrs
 import h11
+import httpx
 import trio
 
-from trivet_deploy.drills.application.cookies import Cookies
 from trivet_deploy.drills.application.masking import masked, secrets_in
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import NO_RESPONSE, ApplicationRecord, Probe
@@ -38,6 +37,9 @@ _TURN_PAUSE_S: Final = 0.05
 _ABOUT_DATA: Final = frozenset(range(300, 500)) - {HTTPStatus.TOO_MANY_REQUESTS}
 _BODY_BYTES_MAX: Final = 1024 * 1024
 _WITH_METHOD: Final = re.compile(r"([A-Z]+) +(\S+)(?: +(.*))?", re.DOTALL)
+_EXPIRY: Final = re.compile(r";\s*(?:expires|max-age)\s*=[^;]*", re.IGNORECASE)
+_DOMAIN: Final = re.compile(r";\s*domain\s*=\s*\.?([^;\s]+)", re.IGNORECASE)
+_INVALID_AGE: Final = re.compile(r";\s*max-age\s*=(?!\s*-?\d+\s*(?:;|$))[^;]*", re.IGNORECASE)
 # How many probes of a page show whether it uses Redis. Fewer than the minimum say nothing.
 _TRACED_MIN: Final = 3
 _TRACED_MAX: Final = 10
@@ -86,6 +88,10 @@ def check_url(url: str) -> None:
         )
     if parts.username is not None:
         raise ValueError("the URL cannot have a user or a password")
+    try:
+        httpx.URL(url)
+    except (httpx.InvalidURL, UnicodeError) as error:
+        raise ValueError("the URL has a character that it cannot have") from error
 
 
 def parse_header(text: str) -> tuple[str, str]:
@@ -102,17 +108,66 @@ def parse_header(text: str) -> tuple[str, str]:
     return name, value
 
 
+class _Cookies:
+    """`given` is the value of a Cookie header. Those go to each URL for which the server has not replaced them.
+
+    `Secure` is ignored, because an application with the settings of production runs without TLS in a drill.
+    """
+
+    def __init__(self, given: str) -> None:
+        policy = DefaultCookiePolicy(
+            secure_protocols=("http", "https"), strict_ns_domain=DefaultCookiePolicy.DomainStrictNonDomain
+        )
+        self._given = _pairs(given)
+        self._current = httpx.Cookies(CookieJar(policy))
+        # The same without times of expiry, so that a given cookie does not return when the server deletes its own.
+        self._ever = httpx.Cookies(CookieJar(policy))
+
+    def header(self, url: httpx.URL) -> str:
+        """Return the value of the Cookie header for a request, which can be empty."""
+        current, ever = httpx.Request("GET", url), httpx.Request("GET", url)
+        current.headers.encoding = ever.headers.encoding = "latin-1"
+        self._current.set_cookie_header(current)
+        self._ever.set_cookie_header(ever)
+        replaced = _pairs(ever.headers.get("cookie", ""))
+        given = [pair for name, pair in self._given.items() if name not in replaced]
+        return "; ".join([*given, *current.headers.get_list("cookie")])
+
+    def receive(self, set_cookie: str, url: httpx.URL) -> None:
+        """Follow a Set-Cookie header as a browser does (RFC 6265), where http.cookiejar has older rules."""
+        set_cookie = _INVALID_AGE.sub("", set_cookie)
+        # An address, or a name such as `localhost`, can have cookies only for itself.
+        if (domain := _DOMAIN.search(set_cookie)) and not re.search(r"\.\D[^.]*$", url.host):
+            if domain[1].lower() != url.host:
+                return
+            set_cookie = _DOMAIN.sub("", set_cookie)
+        for cookies, text in ((self._current, set_cookie), (self._ever, _EXPIRY.sub("", set_cookie))):
+            headers = httpx.Headers({"set-cookie": text}, encoding="latin-1")
+            response = httpx.Response(HTTPStatus.OK, headers=headers, request=httpx.Request("GET", url))
+            response.headers.encoding = "latin-1"
+            cookies.extract_cookies(response)
+
+
+def _pairs(header: str) -> dict[str, str]:
+    """Return each `name=value` of a Cookie header by its name."""
+    return {each.partition("=")[0].strip(): each.strip() for each in header.split(";") if each.strip()}
+
+
 class Browser:
-    """Sends `headers` with each request, and the cookies that it has got. Those replace given ones of the same name."""
+    """Sends `headers` with each request, and the cookies that it has got. Those replace given ones of the same name.
+
+    It uses a bare transport of httpx. A client would log each URL with its secrets, take proxies from the environment,
+    and fail at a redirect that it could not follow.
+    """
 
     def __init__(self, timeout_s: float, headers: Sequence[tuple[str, str]] = ()) -> None:
         self.received_cookies: set[str] = set()
         self._timeout_s = timeout_s
         self._given = headers
-        self._headers = [(name, value) for name, value in headers if name.lower() != "cookie"]
+        self._headers = {name.title(): value for name, value in headers if name.lower() != "cookie"}
         given = ";".join(value for name, value in headers if name.lower() == "cookie")
         # Headers are bytes, which Latin-1 keeps as they are.
-        self._cookies = Cookies(given.encode().decode("latin-1"))
+        self._cookies = _Cookies(given.encode().decode("latin-1"))
 
     async def request(self, page: ProbedPage) -> Response:
         """Return the response. Its error can quote the server, and so hides the secrets of the request."""
@@ -122,80 +177,64 @@ class Browser:
 
     async def _attempt(self, page: ProbedPage) -> Response:
         try:
-            with trio.fail_after(self._timeout_s):
-                return await self._request(page)
+            async with httpx.AsyncHTTPTransport(verify=_tls_context()) as transport:
+                with trio.fail_after(self._timeout_s):
+                    return await self._request(transport, page)
         except trio.TooSlowError:
             return Response(0, f"{NO_RESPONSE} within {self._timeout_s:g} s")
-        except h11.ProtocolError as error:
+        except httpx.ProtocolError as error:
             return Response(0, f"invalid response: {error}")
-        except (OSError, trio.BrokenResourceError, UnicodeError) as error:
-            cause = error.__cause__ or error
-            while isinstance(cause, BaseExceptionGroup):
-                cause = cause.exceptions[0]
+        except (httpx.TransportError, httpx.InvalidURL, OSError, UnicodeError) as error:
+            cause = _first_cause(error)
             text = os.strerror(cause.errno) if isinstance(cause, ConnectionError) and cause.errno else cause
             return Response(0, f"{type(cause).__name__}: {text}")
 
-    async def _request(self, page: ProbedPage) -> Response:
-        parts, http, body = urlsplit(page.url), h11.Connection(h11.CLIENT), os.fsencode(page.body)
-        target = quote((parts.path or "/") + (f"?{parts.query}" if parts.query else ""), safe=string.punctuation)
-        own = {"host": parts.netloc.encode("idna").decode(), "accept-encoding": "identity", "connection": "close"}
-        if body or page.method not in ("GET", "HEAD"):
-            own["content-length"] = str(len(body))
+    async def _request(self, transport: httpx.AsyncHTTPTransport, page: ProbedPage) -> Response:
+        url, body = httpx.URL(page.url), os.fsencode(page.body)
+        own = {"Host": url.netloc.decode(), "Accept-Encoding": "identity", "Connection": "close"}
         if body:
             is_json = body.startswith((b"{", b"["))
-            own["content-type"] = "application/json" if is_json else "application/x-www-form-urlencoded"
-        own |= {name.lower(): value for name, value in self._headers}
+            own["Content-Type"] = "application/json" if is_json else "application/x-www-form-urlencoded"
+        own |= self._headers
         # The application knows itself by the Host header, so that decides which cookies it may set.
-        place = re.sub(r":\d+$", "", own["host"]).lower(), target.partition("?")[0]
-        headers = [(name.title().encode(), value.encode()) for name, value in own.items()]
-        if cookies := self._cookies.header(*place, time.time()):
-            headers.append((b"Cookie", cookies.encode("latin-1")))
-        request = http.send(h11.Request(method=page.method, target=target, headers=headers)) + body
-
-        is_tls = parts.scheme == "https"
-        stream: trio.abc.Stream = await trio.open_tcp_stream(
-            parts.hostname or "", parts.port or (443 if is_tls else 80)
-        )
-        if is_tls:
-            stream = trio.SSLStream(stream, _tls_context(), server_hostname=parts.hostname, https_compatible=True)
-        try:
-            await stream.send_all(request)
-            head = await _receive(stream, http)
-        finally:
-            await trio.aclose_forcefully(stream)
-        if head is None:
-            return Response(0, "the connection closed before the end of the response")
-        for name, value in head.headers:
-            if name == b"set-cookie":
-                self._cookies.receive(value.decode("latin-1"), *place, time.time())
-                self.received_cookies.add(value.decode("latin-1").partition(";")[0])
-        error = f"HTTP {head.status_code} {head.reason.decode('latin-1')}".strip()
-        return Response(head.status_code, error if head.status_code >= HTTPStatus.BAD_REQUEST else "")
+        place = httpx.URL(f"{url.scheme}://{own['Host']}").copy_with(raw_path=url.raw_path)
+        headers = {name.encode(): value.encode() for name, value in own.items()}
+        if cookies := self._cookies.header(place):
+            headers[b"Cookie"] = cookies.encode("latin-1")
+        response = await transport.handle_async_request(httpx.Request(page.method, url, headers=headers, content=body))
+        await _read_body(response)
+        response.headers.encoding = "latin-1"
+        for value in response.headers.get_list("set-cookie"):
+            self._cookies.receive(value, place)
+            self.received_cookies.add(value.partition(";")[0])
+        error = f"HTTP {response.status_code} {response.reason_phrase}".strip()
+        return Response(response.status_code, error if response.status_code >= HTTPStatus.BAD_REQUEST else "")
 
 
 _tls_context: Final = cache(trusting_context)
 
 
-async def _receive(stream: trio.abc.Stream, http: h11.Connection) -> h11.Response | None:
-    """Return the head of a response when its body has ended or is long enough, or None if the stream ends before."""
-    head, size, data = None, 0, None
-    while size < _BODY_BYTES_MAX:
-        try:
-            event = http.next_event()
-        except h11.RemoteProtocolError:
-            if data == b"":
-                return None
+async def _read_body(response: httpx.Response) -> None:
+    """Return when the body has ended or is long enough."""
+    try:
+        # A `break` would leave the generators of httpx open.
+        with trio.CancelScope() as reading:
+            async for _ in response.aiter_raw():
+                if response.num_bytes_downloaded >= _BODY_BYTES_MAX:
+                    reading.cancel()
+    except httpx.ReadError:
+        # A body without a length ends with the connection. If the server has not read all of the request, that end is
+        # a reset.
+        if "content-length" in response.headers or "transfer-encoding" in response.headers:
             raise
-        if event is h11.NEED_DATA:
-            data = bytes(await stream.receive_some())
-            http.receive_data(data)
-        elif isinstance(event, h11.Response):
-            head = event
-        elif isinstance(event, h11.Data):
-            size += len(event.data)
-        elif not isinstance(event, h11.InformationalResponse):
-            break
-    return head
+
+
+def _first_cause(error: BaseException) -> BaseException:
+    """Return the error of the system, which trio and httpx wrap in their own."""
+    if isinstance(error, BaseExceptionGroup):
+        return _first_cause(error.exceptions[0])
+    inner = error.__cause__ or error.__context__
+    return error if inner is None or (isinstance(error, OSError) and error.errno) else _first_cause(inner)
 
 
 class Prober:

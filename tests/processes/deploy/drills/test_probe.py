@@ -1,6 +1,9 @@
 """The requests of probes, to a server on the loopback."""
 
+import re
+import socket
 import ssl
+import struct
 
 import pytest
 import trio
@@ -19,7 +22,10 @@ async def serve(nursery, *responses, context=None):
     async def answer(stream):
         stream = trio.SSLStream(stream, context, server_side=True, https_compatible=True) if context else stream
         try:
-            requests.append((await stream.receive_some()).decode().splitlines())
+            request = await stream.receive_some()
+            if request.endswith(b"\r\n\r\n") and re.search(rb"Content-Length: [1-9]", request):
+                request += await stream.receive_some()
+            requests.append(request.decode().splitlines())
             await stream.send_all(response := left.pop(0))
         except trio.BrokenResourceError:
             return
@@ -42,7 +48,9 @@ async def serve(nursery, *responses, context=None):
         ),
         (b"HTTP/1.1 302 Found\r\nContent-Length: 0\r\n\r\n", ""),
         (b"HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n", "HTTP 503 Busy"),
-        (b"HTTP/1.0 200 OK\r\nContent-Length: 5\r\n\r\nwh", "the connection closed before the end of the response"),
+        (b"HTTP/1.0 200 OK\r\nContent-Length: 5\r\n\r\nwh", "invalid response"),
+        (b"HTTP/1.1 302 Found\r\nLocation: http://[\r\nContent-Length: 0\r\n\r\n", ""),
+        (b"HTTP/1.0 200 OK\r\nContent-Encoding: gzip\r\n\r\nplain", ""),
         (b"-ERR\r\n\r\n", "invalid response"),
         (b"", "no response within 0.1 s"),
     ],
@@ -59,6 +67,31 @@ async def test_a_refused_connection_is_named():
         await unused.bind(("127.0.0.1", 0))
         response = await Browser(60).request(ProbedPage(f"http://127.0.0.1:{unused.getsockname()[1]}/"))
     assert response == Response(0, "ConnectionRefusedError: Connection refused")
+
+
+@pytest.mark.parametrize(("length", "error"), [(b"", ""), (b"Content-Length: 5\r\n", "ConnectionResetError")])
+async def test_a_reset_ends_only_a_body_without_a_length(nursery, length, error):
+    async def answer(stream):
+        await stream.receive_some()
+        await stream.send_all(b"HTTP/1.0 200 OK\r\n%s\r\nwh" % length)
+        stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+    listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    await nursery.start(trio.serve_listeners, answer, listeners)
+    response = await Browser(60).request(ProbedPage(f"http://127.0.0.1:{listeners[0].socket.getsockname()[1]}"))
+    assert response.error.partition(":")[0] == error
+
+
+async def test_a_probe_ignores_the_proxy_of_the_environment(nursery, monkeypatch):
+    (url, _), (proxy, proxied) = [await serve(nursery, b"HTTP/1.0 200 OK\r\n\r\n") for _ in range(2)]
+    for name, value in {"http_proxy": proxy, "all_proxy": proxy, "no_proxy": ""}.items():
+        monkeypatch.setenv(name, value)
+    assert (await Browser(60).request(ProbedPage(url)), proxied) == (Response(200), [])
+
+
+async def test_a_probe_reads_only_the_beginning_of_a_long_body(nursery):
+    url, _ = await serve(nursery, b"HTTP/1.0 200 OK\r\nContent-Length: 9000000\r\n\r\n" + bytes(3_000_000))
+    assert await Browser(60).request(ProbedPage(url)) == Response(200)
 
 
 async def test_probes_send_headers_and_keep_cookies(nursery):
@@ -98,6 +131,9 @@ async def test_a_probe_checks_the_certificate(nursery, monkeypatch, is_trusted):
         ("www.shop.example", "sid=new; Domain=hop.example", "sid=old"),
         ("shop.example", "sid=x; Domain=shop.example; Expires=Thu, 01-Jan-1970 00:00:01 GMT", None),
         ("", "sid=new; Expires=Thu, 01 Jan 1970 00:00:00 GMT; Max-Age=600", "sid=new"),
+        ("", 'sid="a b\\054ü€"; Version=1; SameSite=Lax', 'sid="a b\\054ü€"'),
+        ("[::1]:8000", "sid=new", "sid=new"),
+        ("web", "sid=new", "sid=new"),
         ("", "sid=new; Expires=never; Max-Age=", "sid=new"),
     ],
 )
