@@ -4,9 +4,7 @@ from typing import Any, Final
 
 import hiredis
 
-from trivet_wire import old_hiredis
-
-PushNotification: Final[type[list[Any]]] = getattr(hiredis, "PushNotification", old_hiredis.PushNotification)
+PushNotification: Final[type[list[Any]]] = hiredis.PushNotification
 # A reply as hiredis parses it: bytes, int, float, bool, None, list, dict, ErrorReply or PushNotification.
 Reply = Any
 # What a reader's gets() returns until it has a whole reply.
@@ -26,13 +24,11 @@ class ConnectionClosed(OSError):
     """The server closed the connection, or sent bytes that are not RESP."""
 
 
-def reply_reader() -> old_hiredis.Reader:
+def reply_reader() -> hiredis.Reader:
     """Return a reader for one connection. Its gets() raises ConnectionClosed for bytes that are not RESP."""
-    reader = hiredis.Reader(
+    return hiredis.Reader(
         protocolError=ConnectionClosed, replyError=ErrorReply, encoding=None, notEnoughData=INCOMPLETE
     )
-    is_old = PushNotification is old_hiredis.PushNotification
-    return old_hiredis.MarkingReader(reader, INCOMPLETE) if is_old else reader
 
 
 def checked(reply: Reply) -> Reply:
