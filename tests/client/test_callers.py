@@ -205,6 +205,6 @@ def test_the_blocking_client_works_after_ctrl_c_at_any_moment(own_redis_server, 
 
 def test_the_import_loads_no_server_and_no_optional_library():
     modules = run_program("import sys, trivet_client, trivet_client.sync; print(*sys.modules)").split()
-    unwanted = ("trivet_node", "trivet_sentinel", "trivet_deploy", "trio", "opentelemetry", "lupa")
+    unwanted = ("trivet_node", "trivet_sentinel", "trivet_deploy", "trio", "opentelemetry", "lupa", "msgspec")
     assert "trivet_client.sync" in modules
     assert [name for name in modules if name.startswith(unwanted)] == []

@@ -19,6 +19,10 @@ import json
 from enum import IntEnum
 from typing import Final, NamedTuple
 
+import attrs
+
+from trivet_wire.json_messages import convert, load
+
 OUTDATED_DELAY_MS: Final = 5000
 # The answer to a sentinel's FAILOVER of a restarted primary that has served nothing, and will not serve any more.
 STEPPED_DOWN: Final = "ERR This master has stepped down, because the target has newer data. Promote the target."
@@ -72,7 +76,8 @@ class Wait(NamedTuple):
         return f"Waiting for {self.address}: {self.reason}{remedy}"
 
 
-class PromotionOrder(NamedTuple):
+@attrs.frozen
+class PromotionOrder:
     """What a sentinel believes of the node that it promotes next. The node does not check an empty field.
 
     `shard` is the shard's ID in a cluster, and otherwise the replication ID. `primary` is `host:port`, as in the node's
@@ -86,15 +91,9 @@ class PromotionOrder(NamedTuple):
 
 def encode_order(order: PromotionOrder) -> str:
     """Return the argument of REPLCONF ORDER."""
-    return json.dumps(order._asdict(), separators=(",", ":"))
+    return json.dumps(attrs.asdict(order), separators=(",", ":"))
 
 
 def parse_order(text: bytes) -> PromotionOrder:
     """Ignores unknown fields. Raises ValueError."""
-    try:
-        fields = json.loads(text)
-    except RecursionError as error:
-        raise ValueError("it is nested too deeply") from error
-    if not isinstance(fields, dict) or not all(isinstance(fields.get(name), str) for name in PromotionOrder._fields):
-        raise ValueError(f"it needs the texts {', '.join(PromotionOrder._fields)}")
-    return PromotionOrder(*(fields[name] for name in PromotionOrder._fields))
+    return convert(load(text), PromotionOrder)

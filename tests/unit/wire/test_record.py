@@ -151,6 +151,7 @@ def test_messages_keep_all_fields() -> None:
 
 def test_damaged_messages_are_refused() -> None:
     changes = [('"version":2', '"version":3'), ('[2,"n"]', "[2]"), ('"id":"id"', '"id":"a\\r\\n"'), ('["b"]', "[1]")]
+    changes += [(f'"{name}"', '"other"') for name in ("promised", "accepted_in", "returned_offset", "peers")]
     for text in (b"", b"\xff", "[]", "{}", "[" * 100_000, *(encode(REPORT).replace(*change) for change in changes)):
         with pytest.raises(ValueError, match=r"."):
             parse_report(text)

@@ -5,12 +5,15 @@ that connection, between two replies. Readers ignore fields that they do not kno
 """
 
 import json
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 import attrs
 
+from trivet_wire.json_messages import convert, load
+
 PUSH: Final = b"record"
 VOTERS_MIN: Final = 3
+_OPTIONAL: Final = ("decided", "accepted", "proposal", "is_cluster_synchronous")
 
 _T = TypeVar("_T")
 
@@ -108,90 +111,43 @@ def _fields_of(value: attrs.AttrsInstance) -> dict[str, object]:
 
 
 def parse_record(text: str | bytes) -> Record:
-    return _record(_load(text))
+    return _parse(text, Record)
 
 
 def parse_vote(text: str | bytes) -> Vote:
-    return _vote(_load(text))
+    return _parse(text, Vote)
 
 
 def parse_request(text: str | bytes) -> Request:
-    fields = _load(text)
-    decided = _optional_record(fields, "decided")
-    return Request(decided, _ballot(fields, "ballot"), _successor(fields, "proposal", decided))
+    return _parse(text, Request)
 
 
 def parse_report(text: str | bytes) -> Report:
-    fields = _load(text)
-    return Report(
-        _field(fields, "voter", str),
-        _vote(fields.get("vote")),
-        _field(fields, "group", str),
-        _field(fields, "shard_id", str),
-        _names(fields, "peers"),
-        _field(fields, "down_after_ms", int),
-        _names(fields, "wanted_voters"),
-        _field(fields, "is_to_primary", bool),
-        fields.get("is_cluster_synchronous") is True,
-    )
+    return _parse(text, Report)
 
 
-def _load(text: str | bytes) -> dict[str, Any]:
-    try:
-        return _checked(json.loads(text), "message", dict)
-    except RecursionError as error:
-        raise ValueError("the message is nested too deeply") from error
-
-
-def _checked(value: object, name: str, kind: type[_T]) -> _T:
-    # Texts appear in INFO and in logs.
-    is_bad = (isinstance(value, str) and not value.isprintable()) or (isinstance(value, int) and abs(value) >= 2**63)
-    if is_bad or not isinstance(value, kind):
-        raise ValueError(f"'{name}' is missing or not valid")
+def _parse(text: str | bytes, kind: type[_T]) -> _T:
+    value = convert(load(text), kind, _OPTIONAL)
+    check(value)
     return value
 
 
-def _field(fields: object, name: str, kind: type[_T]) -> _T:
-    return _checked(fields.get(name) if isinstance(fields, dict) else None, name, kind)
+def check(value: object, name: str = "") -> None:
+    """Raise ValueError for what the types allow, but no server sends.
 
-
-def _names(fields: object, name: str) -> tuple[str, ...]:
-    return tuple(_checked(one, name, str) for one in _field(fields, name, list))
-
-
-def _ballot(fields: object, name: str) -> Ballot:
-    number, proposer = _field(fields, name, list)
-    return Ballot(_checked(number, name, int), _checked(proposer, name, str))
-
-
-def _member(fields: object) -> Member:
-    node, data_id, address = (_field(fields, name, str) for name in ("node", "data_id", "address"))
-    return Member(node, data_id, address, _field(fields, "returned_offset", int))
-
-
-def _record(fields: object) -> Record:
-    return Record(
-        _field(fields, "id", str),
-        _field(fields, "version", int),
-        _member(_field(fields, "primary", dict)),
-        tuple(_member(one) for one in _field(fields, "members", list)),
-        _names(fields, "voters"),
-    )
-
-
-def _optional_record(fields: dict[str, Any], name: str) -> Record | None:
-    return None if fields.get(name) is None else _record(fields[name])
-
-
-def _successor(fields: dict[str, Any], name: str, decided: Record | None) -> Record | None:
-    record = _optional_record(fields, name)
-    if record is not None and record.version != version_of(decided) + 1:
-        raise ValueError(f"'{name}' is not the next version")
-    return record
-
-
-def _vote(value: object) -> Vote:
-    fields = _checked(value, "vote", dict)
-    decided = _optional_record(fields, "decided")
-    accepted = _successor(fields, "accepted", decided)
-    return Vote(decided, _ballot(fields, "promised"), _ballot(fields, "accepted_in"), accepted)
+    Texts appear in INFO and in logs, and the numbers of compiled code have 64 bits.
+    """
+    match value:
+        case str() if not value.isprintable():
+            raise ValueError(f"'{name}' is missing or not valid")
+        case int() if abs(value) >= 2**63:
+            raise ValueError(f"'{name}' is missing or not valid")
+        case Vote(decided, accepted=Record(version=version)) | Request(decided, proposal=Record(version=version)):
+            if version != version_of(decided) + 1:
+                raise ValueError("the proposal is not the next version")
+        case tuple():
+            for item in value:
+                check(item, name)
+    if attrs.has(kind := type(value)):
+        for field in attrs.fields(kind):
+            check(getattr(value, field.name), field.name)

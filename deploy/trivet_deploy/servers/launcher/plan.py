@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import attrs
+import msgspec
 
 from trivet_client import Options as ClientOptions
 from trivet_deploy.model.info import SENTINELS_MIN
@@ -379,17 +380,5 @@ def setting_options(settings: Iterable[tuple[str, str]]) -> list[str]:
 
 
 def plan_from_document(document: dict[str, Any]) -> ClusterPlan:
-    """Return the plan in `document`, which is the result of attrs.asdict()."""
-    options = dict(document["options"])
-    settings = options.pop("settings")
-    return ClusterPlan(
-        Shape(**document["shape"]),
-        tuple(NodePlan(**node) for node in document["nodes"]),
-        tuple(SentinelPlan(**sentinel) for sentinel in document["sentinels"]),
-        Options(**options, settings=tuple((name, value) for name, value in settings)),
-        tuple(NodePlan(**node) for node in document.get("removed", ())),
-        tuple(AddedNode(**node) for node in document.get("added", ())),
-        tuple((name, value) for name, value in document.get("saved_settings", ())),
-        document.get("has_saved_password", False),
-        tuple(ProxyPlan(**proxy) for proxy in document.get("proxies", ())),
-    )
+    """Return the plan in `document`, which is the result of attrs.asdict(). Raises ValueError."""
+    return msgspec.convert(document, ClusterPlan)

@@ -7,6 +7,7 @@ import json
 
 import attrs
 
+from trivet_wire.json_messages import convert, load
 from trivet_wire.record.messages import Record, encode, parse_record
 
 
@@ -25,28 +26,19 @@ class HandshakeMessage:
     hands_over: bool = False
     lacks_data: bool = False
     waits: bool = False
-    # From the primary, before a snapshot: SyncMachine.former_members. It is optional, as releases before 0.7 lack it.
+    # From the primary, before a snapshot: SyncMachine.former_members.
     former_members: str = ""
 
 
 def encode_message(message: HandshakeMessage) -> bytes:
     record = "" if message.record is None else encode(message.record)
-    fields = {**attrs.asdict(message), "record": record}
-    if not message.former_members:
-        del fields["former_members"]
-    return json.dumps(fields).encode()
+    return json.dumps({**attrs.asdict(message), "record": record}).encode()
 
 
 def parse_message(text: bytes) -> HandshakeMessage:
     """Raises ValueError. Unknown fields are ignored."""
-    try:
-        fields = json.loads(text)
-    except RecursionError as error:
-        raise ValueError("it is nested too deeply") from error
-    if isinstance(fields, dict):
-        fields.setdefault("former_members", "")
-    kinds = {field.name: field.type for field in attrs.fields(HandshakeMessage)} | {"record": str}
-    if not isinstance(fields, dict) or not all(type(fields.get(name)) is kind for name, kind in kinds.items()):
-        raise ValueError("a field is missing or not valid")
-    fields["record"] = parse_record(fields["record"]) if fields["record"] else None
-    return HandshakeMessage(**{name: fields[name] for name in kinds})
+    fields = load(text)
+    record = convert(fields.pop("record", None), str)
+    # Release 0.10 omits `former_members` if it is empty.
+    message = convert(fields, HandshakeMessage, optional=("record", "former_members"))
+    return attrs.evolve(message, record=parse_record(record) if record else None)

@@ -14,7 +14,8 @@ from random import Random
 
 import attrs
 
-from trivet_wire.record.messages import Member, Record, encode, parse_record
+from trivet_wire.json_messages import convert, load
+from trivet_wire.record.messages import Member, Record, check
 
 
 @attrs.frozen
@@ -91,18 +92,12 @@ def member_after_start(saved: SavedState, loaded: LoadedData, random: Random) ->
 
 
 def encode_state(saved: SavedState) -> str:
-    record = None if saved.record is None else json.loads(encode(saved.record))
-    return json.dumps({**attrs.asdict(saved), "record": record}, indent=1) + "\n"
+    return json.dumps(attrs.asdict(saved), indent=1) + "\n"
 
 
 def parse_state(text: str) -> SavedState:
     """Raises ValueError. Unknown fields are ignored."""
-    fields = json.loads(text)
-    plain = [field for field in attrs.fields(SavedState) if field.name != "record"]
-    if isinstance(fields, dict):
-        # Up to release 0.10, the file lacks this field.
-        fields.setdefault("stamp", "")
-    if not isinstance(fields, dict) or not all(type(fields.get(field.name)) is field.type for field in plain):
-        raise ValueError("a field is missing or not valid")
-    record = None if fields.get("record") is None else parse_record(json.dumps(fields["record"]))
-    return SavedState(record=record, **{field.name: fields[field.name] for field in plain})
+    # Up to release 0.10, the file lacks the stamp.
+    saved = convert(load(text), SavedState, optional=("record", "stamp"))
+    check(saved.record)
+    return saved

@@ -1,0 +1,45 @@
+"""Reads the JSON that servers save and send to each other, into classes of attrs. Bad input raises ValueError.
+
+The client must not import this module, because it is installed without msgspec.
+"""
+
+import json
+from collections.abc import Collection
+from typing import Any, TypeVar
+
+import attrs
+import msgspec
+
+_T = TypeVar("_T")
+
+
+def load(text: str | bytes) -> dict[str, Any]:
+    """Return the fields of an object."""
+    try:
+        # The decoder of msgspec refuses the lone surrogates that stand for bytes of a setting.
+        return convert(json.loads(text), dict[str, Any])
+    except RecursionError as error:
+        raise ValueError("it is nested too deeply") from error
+
+
+def convert(fields: object, kind: type[_T], optional: Collection[str] = ()) -> _T:
+    """Return `fields` as a `kind`. Unknown fields are ignored, and only the `optional` ones may be missing."""
+    try:
+        value = msgspec.convert(fields, kind)
+    except msgspec.ValidationError as error:
+        raise ValueError(f"a field is missing or not valid: {error}") from error
+    _check_complete(fields, value, optional)
+    return value
+
+
+def _check_complete(fields: Any, value: object, optional: Collection[str]) -> None:
+    """msgspec fills in the defaults of a class. A damaged vote would then read as one that has promised nothing."""
+    if isinstance(value, tuple):
+        for given, item in zip(fields, value, strict=True):
+            _check_complete(given, item, optional)
+    elif attrs.has(kind := type(value)):
+        for field in attrs.fields(kind):
+            if field.name in fields:
+                _check_complete(fields[field.name], getattr(value, field.name), optional)
+            elif field.name not in optional:
+                raise ValueError(f"'{field.name}' is missing or not valid")
