@@ -3,7 +3,8 @@
 import pytest
 
 from tests.support.processes import ServerProcess
-from trivet_client.core.command_table import KNOWN_COMMANDS, CommandTable, KeySpec
+from trivet_client.core.command_table import KNOWN_COMMANDS, CommandTable
+from trivet_wire.key_specs import KeySpec
 
 pytestmark = pytest.mark.long
 

@@ -7,17 +7,18 @@ decimals         converts between doubles and their texts
 pushes           encodes messages to subscribers
 bookmarks        encodes the pushes from which a client continues after a break
 command_facts    the keys and flags of a node's commands (generated)
+key_specs        finds the keys of a request by those facts
 option_keys      the keys that a request names in its options
 waits            the timeouts of requests that block
 help             encodes the replies to CONTAINER HELP
 server_info      the fields of INFO server that nodes and sentinels share
 errors           the texts of errors
 reply_reader     reads replies from bytes
-old_hiredis      does that with hiredis before 3.2
 reply_parsing    parses maps and INFO
 answers          the deprecated name of reply_parsing
 cluster_shards   parses CLUSTER SHARDS
 lineage          whether one data set contains all writes of another
+json_messages    reads the JSON that servers save and send to each other
 promotion        the rule that says which replica may replace a failed primary
 replaced_files   the files of data that a node has set aside
 tracking         the options of CLIENT TRACKING

@@ -6,6 +6,9 @@ from typing import Final
 # Keyword, begin, last, step, limit, index of the number of keys, first key after that number. See the node's KeySpec.
 KeyPlace = tuple[bytes | None, int, int, int, int, int | None, int]
 
+# The commands that run a script or a function.
+SCRIPTS: Final = frozenset(b"eval eval_ro evalsha evalsha_ro fcall fcall_ro".split())
+
 # fmt: off
 # Places of keys, flags, and the commands that have them. A subcommand is listed only if it differs from its container.
 GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (

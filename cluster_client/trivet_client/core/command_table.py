@@ -6,54 +6,16 @@ command, its first argument counts as its only key. (Redis documentation, "Comma
 fields 3 to 5, 8 and 9.)
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from attrs import Factory, evolve, field, frozen
 
-from trivet_wire.command_facts import GROUPS
+from trivet_wire.command_facts import GROUPS, SCRIPTS
+from trivet_wire.key_specs import KeySpec
 from trivet_wire.option_keys import KEY_FINDERS
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import Reply
-
-# Servers before Redis 7 only say that these have `movablekeys`.
-_SCRIPTS: Final = frozenset({b"eval", b"evalsha", b"eval_ro", b"evalsha_ro", b"fcall", b"fcall_ro"})
-
-
-@frozen
-class KeySpec:
-    """One key specification. Indices count from the command's name, which is 0."""
-
-    keyword: bytes | None
-    # The index to begin at. With a keyword: the index to search it from (negative: from the end, backwards).
-    begin: int
-    # A range: last key relative to the begin (negative: relative to the end), step, and the divisor of the range.
-    last: int = 0
-    step: int = 1
-    limit: int = 0
-    # A count: the indices of the count (None for a range) and of the first key, relative to the begin.
-    count_index: int | None = None
-    first: int = 0
-
-    def positions(self, arguments: Sequence[bytes]) -> Iterable[int]:
-        """Return the indices of the keys in `arguments`, the command's name included."""
-        begin = self.begin if self.keyword is None else self._after_keyword(arguments)
-        if self.count_index is not None:
-            index, first = begin + self.count_index, begin + self.first
-            count = int(arguments[index]) if index < len(arguments) and arguments[index].isdigit() else 0
-            return range(first, min(first + count * self.step, len(arguments)), self.step)
-        last = begin + self.last
-        if self.last < 0:
-            last = len(arguments) + self.last
-            if self.last == -1 and self.limit > 1:
-                last = begin + (len(arguments) - begin) // self.limit - 1
-        return range(begin, min(last, len(arguments) - 1) + 1, self.step)
-
-    def _after_keyword(self, arguments: Sequence[bytes]) -> int:
-        forward, backward = range(self.begin, len(arguments) - 1), range(len(arguments) + self.begin, 0, -1)
-        order = forward if self.begin >= 0 else backward
-        return next((index + 1 for index in order if arguments[index].upper() == self.keyword), len(arguments))
-
 
 _FIRST_ARGUMENT: Final = (KeySpec(keyword=None, begin=1),)
 
@@ -125,7 +87,8 @@ class CommandTable:
 
 
 def _undescribed(name: bytes) -> CommandInfo:
-    return CommandInfo(KNOWN_COMMANDS[name].key_specs if name in _SCRIPTS else _FIRST_ARGUMENT)
+    # Servers before Redis 7 only say that the commands for scripts have `movablekeys`.
+    return CommandInfo(KNOWN_COMMANDS[name].key_specs if name in SCRIPTS else _FIRST_ARGUMENT)
 
 
 def _parse_commands(reply: Reply) -> dict[bytes, CommandInfo]:

@@ -21,6 +21,7 @@ import hiredis
 from trivet_deploy.faults.numbering import MARKER_PREFIX, Numbering, is_acknowledgement
 from trivet_deploy.faults.rules import Rule
 from trivet_wire import errors
+from trivet_wire.command_facts import SCRIPTS
 
 _MARKER = MARKER_PREFIX + secrets.token_hex(8).encode()
 _COUNT = re.compile(rb"\*(\d{1,9})\r\n")
@@ -37,7 +38,6 @@ _ABORTED = [(before, null) for before in (b"", b"+QUEUED\r\n") for null in (b"*-
 _WITHOUT_PAIRS = frozenset(
     b"subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe monitor sync psync replconf".split()
 )
-_SCRIPTS = frozenset([b"eval", b"evalsha", b"eval_ro", b"evalsha_ro", b"fcall", b"fcall_ro"])
 # The commands that can change the state of a connection.
 _STATEFUL = _WITHOUT_PAIRS | {b"select", b"reset", b"multi", b"exec", b"discard"}
 # These can also change which bytes the server receives.
@@ -293,5 +293,5 @@ def ends_pairs(request: Sequence[bytes]) -> bool:
 
 def _is_refused(rule: Rule, request: list[bytes]) -> bool:
     # A cluster that is down still runs scripts without keys.
-    is_exempt = rule.error.startswith("CLUSTERDOWN") and request[0].lower() in _SCRIPTS and request[2:3] == [b"0"]
+    is_exempt = rule.error.startswith("CLUSTERDOWN") and request[0].lower() in SCRIPTS and request[2:3] == [b"0"]
     return rule.matches(request) and not is_exempt

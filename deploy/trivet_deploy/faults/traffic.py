@@ -23,7 +23,8 @@ from trivet_deploy.faults.activities import Activity, ActivityId, Patterns, Work
 from trivet_deploy.faults.conversation import Requests, database_after, has_run
 from trivet_deploy.faults.numbering import is_acknowledgement
 from trivet_deploy.faults.replies import Replies
-from trivet_wire.command_facts import GROUPS, KeyPlace
+from trivet_wire.command_facts import GROUPS, SCRIPTS
+from trivet_wire.key_specs import KeySpec
 from trivet_wire.slots import key_slot
 
 ACTIVITIES_MAX: Final = 300
@@ -38,11 +39,10 @@ _BLOCKED_AFTER_S: Final = 0.25
 _BLOCKED_AFTER_REFUSAL_S: Final = 2.0
 
 _FACTS: Final = {
-    name: (places[0] if places else None, flags.split())
+    name: (KeySpec(*places[0]) if places else None, flags.split())
     for places, flags, names in GROUPS
     for name in names.encode().split()
 }
-_SCRIPTS: Final = frozenset(b"eval evalsha eval_ro evalsha_ro fcall fcall_ro".split())
 _POPS: Final = frozenset(b"blpop brpop bzpopmin bzpopmax".split())
 _SUBSCRIBING: Final = frozenset(b"subscribe psubscribe ssubscribe".split())
 _UNSUBSCRIBING: Final = frozenset(b"unsubscribe punsubscribe sunsubscribe".split())
@@ -371,7 +371,8 @@ class Watch:
         if (work := _work_of(name, words, flags)) is None:
             return _Request(name, now_s, settings=_settings(words))
         # Task queues shuffle the keys on which they block.
-        key = min(words[1:-1], default=None) if name in _POPS else _first_key(words, place)
+        keys = (words[index] for index in (place.positions(words) if place else ()))
+        key = min(keys, default=None) if name in _POPS else next(keys, None)
         last_slots = self._traffic.layout.last_slots
         shard = None if key is None or len(last_slots) == 1 else bisect_left(last_slots, key_slot(key))
         key = self._traffic.shown(key or b"")
@@ -552,7 +553,7 @@ def _take_errors(transaction: _Request, reply: bytes) -> list[tuple[_Request, by
 
 def _work_of(name: bytes, words: Sequence[bytes], flags: Sequence[str]) -> Work | None:
     """Return None for a command that uses no data, and for what MIGRATE sends."""
-    if name in _SCRIPTS:
+    if name in SCRIPTS:
         return Work.SCRIPTS
     if "blocking" in flags and (not name.startswith(b"x") or any(word.upper() == b"BLOCK" for word in words)):
         return Work.BLOCKING
@@ -561,17 +562,6 @@ def _work_of(name: bytes, words: Sequence[bytes], flags: Sequence[str]) -> Work 
     if "readonly" in flags:
         return Work.READS
     return Work.PINGS if name == b"ping" else None
-
-
-def _first_key(words: Sequence[bytes], place: KeyPlace | None) -> bytes | None:
-    if place is None:
-        return None
-    keyword, index, _, _, _, count_index, first = place
-    if keyword is not None:
-        index = next((at + 1 for at in range(index, len(words)) if words[at].upper() == keyword), len(words))
-    if index + first >= len(words) or (count_index is not None and words[index + count_index] == b"0"):
-        return None
-    return words[index + first]
 
 
 def _meets_replica(activity: Activity) -> bool:

@@ -3,17 +3,19 @@
 import codecs
 import hashlib
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 import attrs
 
 from trivet_deploy.tables import key_text
-from trivet_wire.command_facts import GROUPS, KeyPlace
+from trivet_wire.command_facts import GROUPS, SCRIPTS
+from trivet_wire.key_specs import KeySpec
 from trivet_wire.option_keys import KEY_FINDERS
 
-SCRIPTS: Final = frozenset([b"eval", b"eval_ro", b"evalsha", b"evalsha_ro", b"fcall", b"fcall_ro"])
-PLACES: Final = {name: places for places, _, names in GROUPS for name in names.encode().split()}
+PLACES: Final = {
+    name: [KeySpec(*each) for each in places] for places, _, names in GROUPS for name in names.encode().split()
+}
 # An address of IPv6 has brackets of its own.
 _HEAD: Final = re.compile(rb'\d+\.\d+ \[(\d+) (.*?)\] (?=")')
 _WORD: Final = re.compile(rb'"((?:[^"\\]++|\\.)*+)"')
@@ -82,15 +84,5 @@ def _key_indices(name: bytes, words: Sequence[bytes]) -> list[int]:
     # These are all commands that have keys behind a keyword.
     if name in KEY_FINDERS:
         return KEY_FINDERS[name](words)
-    places = PLACES.get(name) or PLACES.get(b"|".join(words[:2]).lower(), ())
-    return [index for place in places for index in _indices_at(place, words)]
-
-
-def _indices_at(place: KeyPlace, words: Sequence[bytes]) -> Iterable[int]:
-    _, begin, last, step, _, count_index, first = place
-    if count_index is None:
-        return range(begin, min(begin + last + 1, len(words)) if last >= 0 else len(words) + last + 1, step)
-    count = b"".join(words[begin + count_index : begin + count_index + 1])
-    stop = begin + first + step * int(count) if re.fullmatch(rb"\d{1,18}", count) else 0
-    # With a wrong number of keys the command has failed, and its other arguments may be values.
-    return range(begin + first, stop, step) if stop <= len(words) else ()
+    places = PLACES.get(name) or PLACES.get(b"|".join(words[:2]).lower(), [])
+    return [index for place in places for index in place.positions(words)]

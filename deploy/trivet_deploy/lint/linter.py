@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from trivet_deploy.faults.activities import Patterns
-from trivet_deploy.lint.calls import SCRIPTS, Call, shown
+from trivet_deploy.lint.calls import Call, shown
 from trivet_deploy.lint.report import Finding, Report
 from trivet_deploy.lint.rules import (
     HOT_TAG,
@@ -29,6 +29,7 @@ from trivet_deploy.lint.rules import (
     Rule,
     hashed_part,
 )
+from trivet_wire.command_facts import SCRIPTS
 from trivet_wire.glob import glob_match
 from trivet_wire.slots import has_hash_tag, key_slot
 

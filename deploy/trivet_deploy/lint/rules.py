@@ -16,7 +16,8 @@ from typing import Final
 import attrs
 
 from trivet_client.routes import EVENT_CHANNELS, SPLITS, Reach, Route, matches_events, name_and_route
-from trivet_deploy.lint.calls import PLACES, SCRIPTS, Call, shown
+from trivet_deploy.lint.calls import PLACES, Call, shown
+from trivet_wire.command_facts import SCRIPTS
 from trivet_wire.slots import key_slot
 
 REFUSED: Final = "refused"
