@@ -235,12 +235,8 @@ class ReplyBuffer:
 
     def bulk_text(self, value: str) -> None:
         """Append text as a bulk string in UTF-8."""
-        try:
-            data = value.encode()
-        except UnicodeEncodeError:
-            # A setting keeps bytes that are not UTF-8 as surrogates.
-            data = value.encode(errors="surrogateescape")
-        self.bulk(data)
+        # A setting keeps bytes that are not UTF-8 as surrogates.
+        self.bulk(value.encode("utf-8", "surrogateescape"))
 
     def null(self) -> None:
         """Append the null for a missing value."""

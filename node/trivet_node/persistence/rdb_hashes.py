@@ -35,7 +35,6 @@ from trivet_node.persistence.value_format import (
 from trivet_node.persistence.ziplist import MalformedPack
 from trivet_node.persistence.zipmap import zipmap_texts
 from trivet_node.values import listpack
-from trivet_node.values.buckets import Buckets
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
@@ -122,7 +121,7 @@ def _read_listpack(source: RdbSource, limits: EncodingLimits) -> Hash:
     return from_listpack(pack, limits)
 
 
-def _read_pairs(source: RdbSource, limits: EncodingLimits) -> Hash:
+def _read_pairs(source: RdbSource, limits: EncodingLimits) -> Hash | ExpiringHash:
     length = source.length()
     if length <= limits.hash_max_listpack_entries:
         pairs = [source.string() for _ in range(2 * length)]
@@ -130,14 +129,9 @@ def _read_pairs(source: RdbSource, limits: EncodingLimits) -> Hash:
             return from_listpack(listpack.build(pairs), limits)
         _check_fields(pairs, source)
         return from_pairs(pairs, limits)
-    created = Hash()
-    created.buckets = Buckets()
-    while length > 0:
-        field = source.string()
-        if not created.put(field, source.string(), limits):
-            raise source.error(_TWICE)
-        length -= 1
-    return created
+    loader = FieldLoader(HASH, source, limits)
+    loader.run_after_count(length)
+    return loader.result()
 
 
 def _zipmap(source: RdbSource) -> list[bytes]:

@@ -86,13 +86,9 @@ def _read_set(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Set:
         if len(created) != length:
             raise source.error(_TWICE)
         return created
-    created = Set()
-    if length > most:
-        created.leave_intset()
-    while length > 0:
-        _add(created, source.string(), source, most)
-        length -= 1
-    return created
+    loader = _SetLoader(source, limits)
+    loader.run_after_count(length)
+    return loader.created
 
 
 def _add(created: Set, member: bytes, source: RdbSource, most: i64) -> None:
@@ -104,14 +100,14 @@ def _add(created: Set, member: bytes, source: RdbSource, most: i64) -> None:
 class _SetLoader(Loader):
     def __init__(self, source: RdbSource, limits: EncodingLimits) -> None:
         super().__init__(source, limits)
-        self._set: Set = Set()
+        self.created: Set = Set()
 
     def steps(self) -> Iterator[Step]:
         yield self.read_count
         if self.count > self.limits.set_max_intset_entries:
-            self._set.leave_intset()
-        self.value = self._set if self.count != 0 else None
+            self.created.leave_intset()
+        self.value = self.created if self.count != 0 else None
         yield from repeat(self._read_member, self.count)
 
     def _read_member(self) -> None:
-        _add(self._set, self.source.string(), self.source, self.limits.set_max_intset_entries)
+        _add(self.created, self.source.string(), self.source, self.limits.set_max_intset_entries)

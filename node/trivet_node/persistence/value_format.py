@@ -39,6 +39,7 @@ class Loader:
         self.limits: EncodingLimits = limits
         self.value: object = None
         self.count: int = 0
+        self._has_count: bool = False
 
     @abstractmethod
     def steps(self) -> Iterator[Step]:
@@ -46,7 +47,8 @@ class Loader:
         raise NotImplementedError
 
     def read_count(self) -> None:
-        self.count = self.source.length()
+        if not self._has_count:
+            self.count = self.source.length()
 
     def counted(self, step: Step) -> Iterator[Step]:
         """Yield a step that reads a count, and then `step` this many times."""
@@ -58,6 +60,11 @@ class Loader:
         for step in self.steps():
             PROGRESS.step()
             step()
+
+    def run_after_count(self, count: int) -> None:
+        """Read the rest of a value that has only one count, which the caller has read."""
+        self.count, self._has_count = count, True
+        self.run()
 
 
 class ValueFormat(Generic[V]):

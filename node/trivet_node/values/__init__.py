@@ -5,7 +5,7 @@
     encoding_limits.py                      size limits of the encodings
     packed.py                               small collections as a kind and bytes
     draws.py progress.py                    random draws without repeats; the progress of long commands
-    preserved_string.py fixed_point.py      a long string as it was at one moment; doubles with fixed digits
+    preserved_string.py                     a long string as it was at one moment
     buckets.py bucket_packs.py hashing.py   the hash table of large collections
     allocation.py                           the memory of single Python objects
     strings.py bitmaps.py hyperloglog.py    strings, also as bit arrays and sketches

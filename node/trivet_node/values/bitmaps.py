@@ -1,23 +1,18 @@
 """Strings as arrays of bits. Bit 0 is the highest bit of the first byte. Bits behind the end are 0.
 
-Functions over whole strings process them in pieces, so they need no second copy of a large string. Compiled code reads
-words of 64 bits. Interpreted code converts a piece to one long integer, which is about three times slower.
+Functions over whole strings process them in pieces, so they need no second copy of a large string. Each piece becomes
+one long integer.
 
 A bit field is an integer of 1 to 64 bits at any bit position, the highest bit first. (Redis: bitops.c.)
 """
 
-from collections.abc import Callable
 from typing import Final
 
-from librt.strings import BytesWriter, read_i64_le, write_i64_le
 from mypy_extensions import i64
 
 from trivet_node.values.progress import PROGRESS
-from trivet_wire.build import IS_COMPILED
 
 _PIECE_BYTES: Final = 1 << 14
-_WORD_BYTES: Final = 8
-_GROUP_BYTES: Final = 4 * _WORD_BYTES
 _ZEROS: Final = bytes(_PIECE_BYTES)
 _ONES: Final = b"\xff" * _PIECE_BYTES
 # For each wanted bit: strings without it, from long to short.
@@ -74,10 +69,10 @@ def count_ones(text: bytes | bytearray, first: int, last: int) -> int:
     total = 0
     for at in range(start, stop, _PIECE_BYTES):
         PROGRESS.step()
-        total += _ones_of(_piece_of(text, at, min(_PIECE_BYTES, stop - at)))
+        total += _number_of(text, at, min(_PIECE_BYTES, stop - at)).bit_count()
     before = text[start] >> (8 - (first & 7))
     behind = text[stop - 1] & ((1 << (7 - (last & 7))) - 1)
-    return total - _ones_of_word(before) - _ones_of_word(behind)
+    return total - before.bit_count() - behind.bit_count()
 
 
 def find_bit(text: bytes | bytearray, bit: int, first: int, last: int) -> int:
@@ -107,15 +102,12 @@ def combine(operation: int, texts: list[bytes | bytearray]) -> bytearray:
     length = 0
     for text in texts:
         length = max(length, len(text))
-    if length <= _PIECE_BYTES:
-        return bytearray(_result_piece(operation, texts, 0, length)[:length])
     result = bytearray(length)
     with memoryview(result) as view:
         for at in range(0, length, _PIECE_BYTES):
             PROGRESS.step()
             size = min(_PIECE_BYTES, length - at)
-            piece = _result_piece(operation, texts, at, size)
-            view[at : at + size] = piece if len(piece) == size else piece[:size]
+            view[at : at + size] = _result_piece(operation, texts, at, size).to_bytes(size, "little")
     return result
 
 
@@ -161,107 +153,23 @@ def fit(value: int, bits: int, signed: bool, overflow: int) -> int | None:
     return wrapped - (1 << bits) if signed and wrapped > largest else wrapped
 
 
-def _result_piece(operation: int, texts: list[bytes | bytearray], at: int, size: int) -> bytes:
-    piece = _piece_of(texts[0], at, size)
+def _result_piece(operation: int, texts: list[bytes | bytearray], at: int, size: int) -> int:
+    piece = _number_of(texts[0], at, size)
     if operation == NOT:
-        return _combine_pieces(XOR, piece, _ONES[: len(piece)])
-    if operation == ONE:
-        repeated = _ZEROS[: len(piece)]
-        for text in texts[1:]:
-            other = _piece_of(text, at, size)
-            repeated = _combine_pieces(OR, repeated, _combine_pieces(AND, piece, other))
-            piece = _combine_pieces(OR, piece, other)
-        return _combine_pieces(XOR, piece, repeated)
+        return piece ^ ((1 << 8 * size) - 1)
     if operation in (DIFF, DIFF1, ANDOR):
         others = _result_piece(OR, texts[1:], at, size)
-        both = _combine_pieces(AND, piece, others)
-        return both if operation == ANDOR else _combine_pieces(XOR, both, piece if operation == DIFF else others)
+        both = piece & others
+        return both if operation == ANDOR else both ^ (piece if operation == DIFF else others)
+    repeated = 0
     for text in texts[1:]:
-        piece = _combine_pieces(operation, piece, _piece_of(text, at, size))
-    return piece
+        other = _number_of(text, at, size)
+        if operation == ONE:
+            repeated |= piece & other
+        piece = piece & other if operation == AND else piece ^ other if operation == XOR else piece | other
+    return piece ^ repeated if operation == ONE else piece
 
 
-def _piece_of(text: bytes | bytearray, at: int, size: int) -> bytes:
-    """Return bytes of a string, extended by zeros to `size` and to a multiple of _GROUP_BYTES."""
-    piece = text[at : at + size] if isinstance(text, bytes) else bytes(text[at : at + size])
-    missing = size + -size % _GROUP_BYTES - len(piece)
-    return piece + _ZEROS[:missing] if missing else piece
-
-
-def _ones_of_number(piece: bytes) -> int:
-    return int.from_bytes(piece, "little").bit_count()
-
-
-def _ones_of_words(piece: bytes) -> int:
-    """Return the number of set bits. The length of `piece` must be a multiple of 32.
-
-    `ones`, `twos` and `fours` are binary digits of 64 counters, one for each bit position. Only the carry to `fours`
-    needs a bit count. (Warren, "Hacker's Delight", 5-2, Harley and Seal.)
-    """
-    size: i64 = len(piece)
-    total: i64 = 0
-    ones: i64 = 0
-    twos: i64 = 0
-    at: i64 = 0
-    while at < size:
-        first: i64 = read_i64_le(piece, at)
-        second: i64 = read_i64_le(piece, at + 8)
-        half: i64 = ones ^ first
-        carried: i64 = (ones & first) | (half & second)
-        ones = half ^ second
-        first = read_i64_le(piece, at + 16)
-        second = read_i64_le(piece, at + 24)
-        half = ones ^ first
-        also_carried: i64 = (ones & first) | (half & second)
-        ones = half ^ second
-        half = twos ^ carried
-        fours: i64 = (twos & carried) | (half & also_carried)
-        twos = half ^ also_carried
-        total += _ones_of_word(fours)
-        at += _GROUP_BYTES
-    return 4 * total + 2 * _ones_of_word(twos) + _ones_of_word(ones)
-
-
-def _ones_of_word(word: i64) -> i64:
-    pairs: i64 = word - (word >> 1 & 0x5555555555555555)
-    fours: i64 = (pairs & 0x3333333333333333) + (pairs >> 2 & 0x3333333333333333)
-    eights: i64 = (fours + (fours >> 4)) & 0x0F0F0F0F0F0F0F0F
-    eights += eights >> 8
-    eights += eights >> 16
-    eights += eights >> 32
-    return eights & 0x7F
-
-
-def _combine_numbers(operation: int, one: bytes, other: bytes) -> bytes:
-    first = int.from_bytes(one, "little")
-    second = int.from_bytes(other, "little")
-    if operation == AND:
-        first &= second
-    elif operation == OR:
-        first |= second
-    else:
-        first ^= second
-    return first.to_bytes(len(one), "little")
-
-
-def _combine_words(operation: int, one: bytes, other: bytes) -> bytes:
-    size: i64 = len(one)
-    writer = BytesWriter()
-    at: i64 = 0
-    if operation == AND:
-        while at < size:
-            write_i64_le(writer, read_i64_le(one, at) & read_i64_le(other, at))
-            at += _WORD_BYTES
-    elif operation == OR:
-        while at < size:
-            write_i64_le(writer, read_i64_le(one, at) | read_i64_le(other, at))
-            at += _WORD_BYTES
-    else:
-        while at < size:
-            write_i64_le(writer, read_i64_le(one, at) ^ read_i64_le(other, at))
-            at += _WORD_BYTES
-    return writer.getvalue()
-
-
-_ones_of: Final[Callable[[bytes], int]] = _ones_of_words if IS_COMPILED else _ones_of_number
-_combine_pieces: Final[Callable[[int, bytes, bytes], bytes]] = _combine_words if IS_COMPILED else _combine_numbers
+def _number_of(text: bytes | bytearray, at: int, size: int) -> int:
+    """Return a piece of a string as a number. The first byte is the lowest, so bytes behind the end count as zeros."""
+    return int.from_bytes(text[at : at + size], "little")

@@ -20,7 +20,6 @@ from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values.progress import PROGRESS
 from trivet_node.values.ranked_blocks import PACKED_MAX_BYTES, Block, block_of
-from trivet_wire.build import IS_COMPILED
 from trivet_wire.replies import RESP2, ReplyBuffer
 
 BLOCK_MAX: Final = 128
@@ -182,11 +181,6 @@ class Ranked:
 
         With scores, the array is flat in RESP2, and consists of pairs in RESP3.
         """
-        if not IS_COMPILED and not with_scores:
-            members: list[bytes] = []
-            self.collect(start, stop, members, None)
-            reply.bulk_array(members[::-1] if from_highest else members)
-            return
         left = max(stop - start, 0)
         reply.array(left * 2 if with_scores and reply.protocol == RESP2 else left)
         while left > 0:

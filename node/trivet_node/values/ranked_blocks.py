@@ -71,21 +71,10 @@ class Block:
 
     def collect(self, start: i64, stop: i64, members: list[bytes], scores: list[float] | None) -> None:
         """Append the pairs from `start` to before `stop` to two lists."""
-        if scores is not None:
-            if IS_COMPILED:
-                for position in range(start, stop):
-                    scores.append(self.scores[position])
-            else:
-                scores += self.scores[start:stop]
-        if IS_COMPILED or self._long_members is not None:
-            for position in range(start, stop):
-                members.append(self.member(position))
-        else:
-            text = self._text
-            members += [
-                text[place >> _LENGTH_BITS : (place >> _LENGTH_BITS) + (place & _LENGTH_MASK)]
-                for place in self._places[start:stop]
-            ]
+        for position in range(start, stop):
+            members.append(self.member(position))
+            if scores is not None:
+                scores.append(self.scores[position])
 
     def reply(self, reply: ReplyBuffer, position: i64, count: i64, step: i64, with_scores: bool) -> None:
         """Append `count` members, from `position` on in steps of 1 or -1. In RESP3, each pair is an array."""

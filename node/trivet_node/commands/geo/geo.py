@@ -12,7 +12,6 @@ from trivet_node.commands.zsets.lookup import read_zset
 from trivet_node.commands.zsets.zsets import zadd
 from trivet_node.server.state import Server
 from trivet_node.values import geohash
-from trivet_node.values.fixed_point import format_fixed
 from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors
 from trivet_wire.replies import ReplyBuffer
@@ -47,11 +46,11 @@ def reply_position(reply: ReplyBuffer, longitude: float, latitude: float) -> Non
 
 def reply_distance(reply: ReplyBuffer, distance: float) -> None:
     """Append a distance as a string, also in RESP3."""
-    reply.bulk(format_fixed(distance, 4))
+    reply.bulk(b"%.4f" % distance)
 
 
 def _format_degrees(degrees: float) -> bytes:
-    text = format_fixed(degrees, 17)
+    text = b"%.17f" % degrees
     if text.endswith(b"0"):
         text = text.rstrip(b"0").rstrip(b".")
     return b"0" if text == b"-0" else text

@@ -62,16 +62,6 @@ def test_not_turns_every_bit() -> None:
         assert _bits(bitmaps.combine(bitmaps.NOT, [text])) == [1 - bit for bit in _bits(text)]
 
 
-def test_compiled_and_interpreted_ways_agree() -> None:
-    piece = random.Random(6).randbytes(16_384)
-    other = random.Random(7).randbytes(16_384)
-    for size in (0, 32, 96, 4_096, 16_384):
-        one, two = piece[:size], other[:size]
-        assert bitmaps._ones_of_words(one) == bitmaps._ones_of_number(one)
-        for operation in (bitmaps.AND, bitmaps.OR, bitmaps.XOR):
-            assert bitmaps._combine_words(operation, one, two) == bitmaps._combine_numbers(operation, one, two)
-
-
 def test_fields_at_any_offset_do_not_change_their_neighbors() -> None:
     rng = random.Random(8)
     text = bytearray(rng.randbytes(40))
