@@ -3,8 +3,7 @@
 All text is str. Bytes that are not UTF-8 become surrogate escapes, so that passwords can hold any bytes.
 """
 
-import codecs
-import contextlib
+import errno
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import PurePath
@@ -76,13 +75,14 @@ def setting_lines(settings: Mapping[str, str | int]) -> str:
     return config_lines(*lines)
 
 
-def file_text(data: bytes) -> str:
-    """Return the text of a file. It is in UTF-16 if it begins with that byte order mark, as PowerShell writes files."""
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        # For a damaged file, the caller reports the first line.
-        with contextlib.suppress(UnicodeDecodeError):
-            return data.decode("utf-16")
-    return to_text(data)
+def file_text(data: bytes, path: str | PurePath) -> str:
+    """Return the text of the file at `path`. Raises OSError if it has NULs in its text, as a file in UTF-16 has.
+
+    A NUL ends a line, so such a file would lose settings. A power failure can leave NULs behind the text.
+    """
+    if 0 in data.rstrip(b"\0"):
+        raise OSError(errno.EILSEQ, "this is not text in UTF-8: save the file as UTF-8", str(path))
+    return data.decode("utf-8-sig", "surrogateescape")
 
 
 def lines_of(text: str) -> list[str]:

@@ -193,7 +193,7 @@ def _step_lines(port: int, step: str, *, is_cluster: bool) -> list[Line]:
 
 
 def _step_of(path: Path) -> str:
-    lines = map(words_of, lines_of(file_text(path.read_bytes()).lower()))
+    lines = map(words_of, lines_of(file_text(path.read_bytes(), path).lower()))
     values = {words[0]: words[-1] for words in lines if words}
     allows_plain = values.get("tls-allow-plain") == "yes"
     if values.get("tls-replication") == "yes":

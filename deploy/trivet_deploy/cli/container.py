@@ -272,7 +272,7 @@ def _expanded(lines: list[str], depth: int = 0) -> list[str]:
         with contextlib.suppress(OSError):
             # A pipe can be read only once, and that is for the server.
             for path in filter(Path.is_file, DISK.included((words_of(line) or [""])[-1])):
-                found += _expanded(lines_of(file_text(DISK.read(path))), depth + 1)
+                found += _expanded(lines_of(file_text(DISK.read(path), path)), depth + 1)
     return found
 
 
@@ -353,7 +353,7 @@ def _leave_root() -> None:
 
 def _read(path: Path) -> str | None:
     try:
-        return file_text(path.read_bytes())
+        return file_text(path.read_bytes(), path)
     except FileNotFoundError:
         return None
 

@@ -7,6 +7,7 @@ file in its place. The text of a ConfigError is for standard error, before the n
 (Redis: main, loadServerConfig.)
 """
 
+import errno
 import os.path
 import re
 from collections.abc import Callable, Iterable, Sequence
@@ -94,6 +95,8 @@ class _Loader:
         try:
             texts = self.read_files(path)
         except OSError as error:
+            if error.errno == errno.EILSEQ:
+                raise ConfigError(f"Cannot read the configuration '{error.filename}': {error.strerror}.") from error
             raise ConfigError(f"Cannot read the configuration '{path}': {error.strerror}. Check the path.") from error
         return [line for text in texts for line in lines_of(text)]
 

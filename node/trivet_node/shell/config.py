@@ -45,7 +45,7 @@ class NodeConfig(ConfigControl):
     def rewrite_file(self, every: bool = False) -> str:
         path = Path(self._config.config_file)
         try:
-            text = file_text(self._disk.read(path)) if self._disk.is_file(path) else ""
+            text = file_text(self._disk.read(path), path) if self._disk.is_file(path) else ""
             config = self._config
             users = [] if config.aclfile else user_lines(self._server.users, config.requirepass, config.included_users)
             self._disk.replace_file(path, [to_bytes(rewrite(text, config, every, users))])

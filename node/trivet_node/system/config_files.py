@@ -13,5 +13,5 @@ def read_config_files(path: str) -> list[str]:
     The path STANDARD_INPUT stands for the standard input. Raises OSError. A pattern may match no file.
     """
     if path == STANDARD_INPUT:
-        return [file_text(sys.stdin.buffer.read())]
-    return [file_text(DISK.read(each)) for each in DISK.included(path)]
+        return [file_text(sys.stdin.buffer.read(), path)]
+    return [file_text(DISK.read(each), each) for each in DISK.included(path)]

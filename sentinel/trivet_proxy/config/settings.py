@@ -143,7 +143,7 @@ def load(disk: Disk, arguments: Sequence[str]) -> Config:
     if arguments and not arguments[0].startswith("--"):
         path, arguments = Path(arguments[0]), arguments[1:]
         try:
-            lines = lines_of(file_text(disk.read(path)))
+            lines = lines_of(file_text(disk.read(path), path))
         except OSError as error:
             raise ConfigError(f"{path}: can't open config file: {error.strerror}") from error
         for number, line in enumerate(lines, start=1):

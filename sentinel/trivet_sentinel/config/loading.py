@@ -63,7 +63,7 @@ def warning(config: Config) -> str:
 
 def _read_lines(disk: Disk, path: Path) -> list[str]:
     try:
-        lines = lines_of(file_text(disk.read(path)))
+        lines = lines_of(file_text(disk.read(path), path))
     except OSError as error:
         raise ConfigError(f"{path}: can't open config file: {error}") from error
     for place, line in _numbered(path, lines):

@@ -1,6 +1,7 @@
 """Servers read configuration and ACL files as editors save them, and write files that they can read again."""
 
 import codecs
+import subprocess
 import sys
 
 import pytest
@@ -10,7 +11,7 @@ from tests.support.processes import HOST, ForkedServer, free_port
 from trivet_node.config.loading import load_config
 from trivet_node.config.rewriting import rewrite
 from trivet_node.config.settings import Config
-from trivet_wire.config_text import config_lines
+from trivet_wire.config_text import config_lines, file_text
 
 pytestmark = pytest.mark.long
 
@@ -19,7 +20,6 @@ SAVED = {
     "joined files": lambda text: b"".join(codecs.BOM_UTF8 + line for line in text.encode().splitlines(True)),
     "Latin-1": lambda text: text.encode("latin-1"),
     "Windows": lambda text: text.replace("\n", "\r\n").encode("cp1252"),
-    "UTF-16": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
     "carriage returns": lambda text: text.replace("\n", "\r").encode(),
     "separator in a comment": lambda text: text.replace("for ", "for\u2028").encode(),
 }
@@ -42,6 +42,30 @@ def test_files_of_editors_read_as_clean_ones(tmp_path, module, form):
             assert server.call(*REWRITE[module]) == b"OK"
     assert config.read_bytes().count(b"port %d" % port) == 1
     assert "the café\n".encode("latin-1" if form in ("Latin-1", "Windows") else "utf-8") in config.read_bytes()
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-be"])
+@pytest.mark.parametrize(
+    ("module", "directive"),
+    [
+        *((module, "") for module in (*REWRITE, "trivet_proxy")),
+        *((module, "aclfile") for module in REWRITE),
+        ("trivet_node", "include"),
+    ],
+)
+def test_a_file_in_utf_16_is_refused_by_its_name(tmp_path, module, directive, encoding):
+    config, wide = tmp_path / "server.conf", tmp_path / "wide.conf"
+    config.write_text(config_lines(("port", free_port()), ("bind", HOST), (directive, wide)))
+    wide.write_bytes(saved := f"{COMMENT}user default off\n".encode(encoding))
+    command = [sys.executable, "-m", module, str(config if directive else wide)]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
+    assert (done.returncode, wide.read_bytes()) == (1, saved)
+    assert any(str(wide) in line and "not text in UTF-8" in line for line in (done.stdout + done.stderr).splitlines())
+
+
+def test_raw_bytes_and_the_zeros_of_a_power_failure_are_no_reason_to_refuse():
+    text = file_text(b"requirepass \xff\xfe\n" + bytes(9), "redis.conf")
+    assert load_config(["redis.conf"], lambda _: [text]).requirepass == "\udcff\udcfe"
 
 
 @pytest.mark.parametrize("host", ["my host", 'a"b', "it's", "a\nport 1", "localhost\u201d", "a\\b"])

@@ -16,13 +16,13 @@ def load(users: Users, path: str, read: Callable[[], bytes]) -> list[User]:
     `path` is only for the error's text.
     """
     try:
-        text = read()
+        text = file_text(read(), path)
     except OSError as error:
         raise RuleError(f"Error loading ACLs, opening file '{path}': {error.strerror}") from error
     fresh = Users(users.catalog, allow_channels=users.allow_channels)
     found: set[bytes] = set()
     problems = ""
-    for number, line in enumerate(lines_of(file_text(text)), start=1):
+    for number, line in enumerate(lines_of(text), start=1):
         words = to_bytes(line).split()
         if words and not words[0].startswith(b"#"):
             problems += _load_line(fresh, found, f"{path}:{number}", words)

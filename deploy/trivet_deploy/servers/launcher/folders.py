@@ -86,7 +86,7 @@ def write_private(path: Path, text: str, durably: bool = True) -> None:
 def edited(path: Path, edit: Callable[[list[str]], list[str]]) -> str:
     """Return the text of a configuration file after `edit` has replaced the words of each directive. [] deletes one."""
     lines = []
-    for line in lines_of(file_text(path.read_bytes())):
+    for line in lines_of(file_text(path.read_bytes(), path)):
         words = words_of(line)
         if not words or words[0].startswith("#") or (changed := edit(words)) == words:
             lines.append(line)
@@ -109,8 +109,9 @@ def _inherited_settings(folder: Path, plan: ClusterPlan) -> dict[str, str]:
 
 def _saved_settings(folder: Path, server: ServerPlan) -> dict[str, str]:
     """Return the settings with one value in a server's file. Empty if it is missing."""
+    path = config_path(folder, server)
     try:
-        lines = lines_of(file_text(config_path(folder, server).read_bytes()))
+        lines = lines_of(file_text(path.read_bytes(), path))
     except FileNotFoundError:
         return {}
     return {words[0].lower(): words[1] for words in map(words_of, lines) if words and len(words) == 2}

@@ -159,8 +159,9 @@ def _subjects(lines: Iterable[Sequence[str]]) -> set[_Subject]:
 
 def _saved(folder: Path, node: NodePlan, subjects: Collection[_Subject]) -> list[_Words]:
     """Return the lines about some subjects in a node's file; none if it is missing."""
+    path = config_path(folder, node)
     try:
-        text = file_text(config_path(folder, node).read_bytes()) if subjects else ""
+        text = file_text(path.read_bytes(), path) if subjects else ""
     except FileNotFoundError:
         return []
     return [words for words in map(words_of, lines_of(text)) if words and _subject(words) in subjects]

@@ -86,7 +86,7 @@ def restore_voters(folder: Path, plan: ClusterPlan) -> list[str]:
 
 def _votes(path: Path) -> Iterator[tuple[str, str, Record | None]]:
     """Yield the group, the token and the decided record of each vote in a sentinel's file. Raises ValueError."""
-    for words in map(words_of, lines_of(file_text(path.read_bytes()))):
+    for words in map(words_of, lines_of(file_text(path.read_bytes(), path))):
         if words and words[:2] == ["sentinel", "vote"]:
             group, token, vote = words[2:]
             yield group, token, parse_vote(vote).decided

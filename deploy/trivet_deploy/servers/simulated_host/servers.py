@@ -95,7 +95,7 @@ class SimulatedNode(SimulatedServer):
 
     async def main(self, host: SimulatedHost) -> int:
         names = [command.name for command in COMMANDS]
-        config = load_config(self.arguments(), lambda path: [file_text(host.disk.read(Path(path)))], names)
+        config = load_config(self.arguments(), lambda path: [file_text(host.disk.read(Path(path)), path)], names)
         host.disk.enter(config.dir)
         if self.has_run and self.server.cluster is not None:
             self._former_state = self.state

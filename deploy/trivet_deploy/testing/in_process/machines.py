@@ -115,7 +115,9 @@ class GroupNode(GroupMachine, SimulatedNode):
         return await node.run() if node.listen() else 1
 
     def configure(self, host: GroupHost) -> Config:
-        config = load_config(self.arguments(), lambda path: [file_text(host.disk.read(Path(path)))], _COMMAND_NAMES)
+        config = load_config(
+            self.arguments(), lambda path: [file_text(host.disk.read(Path(path)), path)], _COMMAND_NAMES
+        )
         host.disk.enter(config.dir)
         return config
 
