@@ -9,10 +9,11 @@ the servers, and the cluster needs `cluster-databases`.
 import ast
 import asyncio
 import inspect
+import re
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from unittest import mock
 
 import redis
@@ -25,6 +26,8 @@ from trivet_client.redis_py import asyncio as async_redis_py
 DEADLINE_S = 20
 # A call that hangs would cost the whole deadline in each of the many runs that shorten its program.
 SHORT_DEADLINE_S = 0.3
+# A key without a prefix, and keys that a careless pattern for one of the prefixes would match.
+_NEIGHBOURS = ["{a}text", "app2:{a}text", "{app}2:text", "éx:{a}text", "dbx:{a}text", "db1x:{a}text"]
 _READS = {
     b"string": ("GET",),
     b"list": ("LRANGE", 0, -1),
@@ -55,21 +58,40 @@ class Servers:
                 if "b" in client["flags"]:
                     node.client_unblock(client["id"])
 
-    def data(self):
-        """Return the value of each database and key, and whether it expires."""
+    def add_neighbours(self, arguments):
+        """Store keys that a client with a prefix must neither see nor change. Return the data that they make."""
+        if arguments.get("key_prefix") or arguments.get("db_as_prefix"):
+            for name in _NEIGHBOURS:
+                for node in self._nodes[0]:
+                    with suppress(redis.ResponseError):  # The key belongs to another primary.
+                        node.set(name, "neighbour")
+        return self.data(arguments)
+
+    def data(self, arguments):
+        """Return the value of each database and key, and whether it expires. `arguments` are those of the clients."""
         data = {}
         for db, nodes in enumerate(self._nodes):
             for node in nodes:
                 for key in node.keys("*"):
                     kind, ttl = node.pipeline(transaction=False).type(key).ttl(key).execute()
                     command, *words = _READS[kind]
-                    data[db, key] = _text(node.execute_command(command, key, *words)), ttl > 0
+                    data[_as_seen(db, key, arguments)] = _text(node.execute_command(command, key, *words)), ttl > 0
         return dict(sorted(data.items()))
 
     def close(self):
         for nodes in self._nodes:
             for node in nodes:
                 node.close()
+
+
+def _as_seen(db, key, arguments):
+    """Return the database and the key as the program knows them. A key outside its prefix has a negative database."""
+    common = re.escape(arguments.get("key_prefix", "").encode())
+    if not arguments.get("db_as_prefix"):
+        found = re.match(common, key)
+        return (db, key[found.end() :]) if found else (-1 - db, key)
+    found = re.match(common + rb"db(\d):", key)
+    return (int(found[1]), key[found.end() :]) if found and db == 0 else (-1 - db, key)
 
 
 def _text(value):
@@ -100,9 +122,12 @@ class _Run:
     async def outcomes(self, lines):
         """Return a text for each line, and one for the final data."""
         self._servers.clear()
+        neighbours = self._servers.add_neighbours(self._arguments)
         with self._patches:
             try:
-                return [*[await self._outcome(line) for line in lines], repr(self._servers.data())]
+                outcomes = [await self._outcome(line) for line in lines]
+                # A neighbour counts only if it has changed or is missing.
+                return [*outcomes, repr(sorted(self._servers.data(self._arguments).items() ^ neighbours.items()))]
             finally:
                 for client in self._clients:
                     await client.aclose() if self._is_async else client.close()

@@ -23,7 +23,11 @@ ARGUMENTS = {
     "client_name": ["worker"],
 }
 # Only our classes get these arguments, which must change no result.
-OWN_ARGUMENTS = {"split_transactions": [False, True]}
+OWN_ARGUMENTS = {
+    "split_transactions": [False, True],
+    "key_prefix": ["", "app:", "{app}:", "[é]*?\\:"],
+    "db_as_prefix": [False, True],
+}
 DATABASES = 2
 
 # On three primaries, these slots are on different shards.
@@ -55,6 +59,10 @@ COMMANDS = [
     "zpopmin({zset})",
     "xadd({stream}, {{'field': {value}}}, id='1-*')",
     "xread({{{stream}: 0}})",
+    "lmpop(2, {list}, {key}, direction='LEFT')",
+    "zmpop(1, [{zset}], min=True)",
+    "sunionstore({key}, [{set}, {set}])",
+    "copy({key}, {key})",
     "mget({text}, {far}, {far})",
     "delete({key}, {far})",
     "exists({key}, {far}, {far})",
@@ -67,7 +75,7 @@ COMMANDS = [
     "execute_command('SET', {text})",
 ]
 # A transaction in a cluster cannot have these.
-WITHOUT_KEYS = ["dbsize()", "ping()", "echo({value})", "client_getname()", "flushdb()"]
+WITHOUT_KEYS = ["dbsize()", "ping()", "echo({value})", "client_getname()", "flushdb()", "flushall()"]
 ITERATORS = [
     "scan_iter(count=2)",
     "scan_iter(match='*text*')",
