@@ -108,7 +108,7 @@ async def run_drill(
             await _remove_own_keys(target)
         await application.finish()
         observers.cancel_scope.cancel()
-    application.hide_cookies()
+    application.hide_secrets()
 
 
 @asynccontextmanager

@@ -1,14 +1,21 @@
-"""Keeps passwords and tokens out of a recording, and so out of the terminal and all reports."""
+"""Keeps passwords and tokens out of a recording, and so out of the terminal and all reports.
+
+without_secrets() masks a recording once, when the drill ends, because an application uses a new session before a probe
+gets its cookie. Only names are masked earlier: those of pages, which the drill shows while it runs, and those of keys,
+because the relay's pattern of a key could keep a part of a secret.
+"""
 
 import re
 from base64 import b64decode, urlsafe_b64decode
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Final, TypeVar, cast
 from urllib.parse import quote, quote_plus, unquote, unquote_plus
 from uuid import UUID
 
 import attrs
+
+from trivet_deploy.drills.recording import CommandRecord, Line, Probe
 
 # The short names count only at the end of a word, unlike in `author`, `keyword`, `passenger` and `design`.
 _SECRET_NAME: Final = re.compile(
@@ -27,9 +34,12 @@ _UNIQUE_LENGTH: Final = 12
 # Rails puts `--` before the signature.
 _SEPARATOR: Final = re.compile(r"[.:|]|--")
 _ID: Final = re.compile(rb"[\w+/=-]{%d,}" % _UNIQUE_LENGTH)
+_NOTHING: Final = "(?!)"
 _UUID_BYTES: Final = 16
 # Gorilla's cookies have Base64 inside Base64.
 _LAYERS_MAX: Final = 2
+# The texts that come from the user or the application. In the drill's own words, a short password would only garble.
+_QUOTING_FIELDS: Final = {CommandRecord: "command", Line: "text", Probe: "error"}
 
 _Data = TypeVar("_Data")
 
@@ -75,16 +85,14 @@ def masked(text: str, secrets: Iterable[str]) -> str:
     return _IN_QUERY.sub(lambda pair: f"{pair[1]}=***" if _is_secret(pair[1], pair[2]) else pair[0], text)
 
 
-def without_cookies(data: _Data, pairs: Iterable[str]) -> _Data:
-    """Return a part of a recording without the long values of these cookies.
+def without_secrets(data: _Data, secrets: Collection[str], cookies: Iterable[str]) -> _Data:
+    """Return a part of a recording without the secrets, and without the long values of these cookies.
 
-    An application uses a new session before a probe gets its cookie, so this can only be done afterwards. Each value
-    gets a number, because the checkers count different keys.
+    Each value of a cookie gets a number, because the checkers count different keys.
     """
-    found = (each for each in secrets_in([("Cookie", pair) for pair in pairs], [], []) if len(each) >= _UNIQUE_LENGTH)
-    if not (secrets := sorted(found, key=len, reverse=True)):
-        return data
-    pattern, numbers = re.compile("|".join(map(re.escape, secrets))), dict[str, int]()
+    found = (each for each in secrets_in([("Cookie", pair) for pair in cookies], [], []) if len(each) >= _UNIQUE_LENGTH)
+    pattern = re.compile("|".join(map(re.escape, sorted(found, key=len, reverse=True))) or _NOTHING)
+    numbers: dict[str, int] = {}
 
     def hidden(value: Any) -> Any:
         if type(value) is str:
@@ -93,11 +101,12 @@ def without_cookies(data: _Data, pairs: Iterable[str]) -> _Data:
             return type(value)(map(hidden, value))
         if isinstance(value, dict):
             return {hidden(key): hidden(each) for key, each in value.items()}
-        if attrs.has(type(value)):
-            return attrs.evolve(
-                value, **{name: hidden(each) for name, each in attrs.asdict(value, recurse=False).items()}
-            )
-        return value
+        if not attrs.has(type(value)):
+            return value
+        fields = attrs.asdict(value, recurse=False)
+        if quoting := _QUOTING_FIELDS.get(type(value)):
+            fields[quoting] = masked(fields[quoting], secrets)
+        return attrs.evolve(value, **{name: hidden(each) for name, each in fields.items()})
 
     return cast("_Data", hidden(data))
 

@@ -5,7 +5,7 @@ probing()   sends probes and runs the load while the scenario runs, and while th
 recovered() waits until it works again, while the drill keeps a fault
 settle()    looks at it once more, when all servers are back
 finish()    stops the command and runs the check
-hide_cookies() masks those that the probes have got, when the recording is complete
+hide_secrets() masks the recording, when that is complete
 """
 
 import math
@@ -19,7 +19,7 @@ import trio
 
 from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_deploy.drills.application.containers import containers_ended
-from trivet_deploy.drills.application.masking import masked, secrets_in, with_url_forms, without_cookies
+from trivet_deploy.drills.application.masking import secrets_in, with_url_forms, without_secrets
 from trivet_deploy.drills.application.probe import Browser, ProbedPage, Prober, named_pages
 from trivet_deploy.drills.application.shell import ShellCommand, run_in_shell
 from trivet_deploy.drills.application.watcher import BRIEF_LEARN_S, OWN_NAME, Watcher
@@ -27,7 +27,7 @@ from trivet_deploy.drills.checkers.application import ending, has_failed
 from trivet_deploy.drills.checkers.responses import CALM_S, has_outrun_limit, works_again
 from trivet_deploy.drills.output import find_errors, likely_error
 from trivet_deploy.drills.recorder import Recorder
-from trivet_deploy.drills.recording import NOTE, ApplicationRecord, CommandRecord
+from trivet_deploy.drills.recording import NOTE, ApplicationRecord, CommandRecord, Line
 from trivet_deploy.drills.targets.target import Target
 from trivet_deploy.faults.traffic import WatchedServers
 from trivet_deploy.network import LOOPBACK, free_port, release_ports
@@ -150,15 +150,15 @@ class ApplicationRunner:
         """Run the command until the block ends. Raises LocalServerError if it does not get ready."""
         # The watch begins afterwards, so that the setup's traffic does not count as the application's.
         if self._application.setup and has_failed(setup := await self._run_to_end(self._application.setup)):
-            raise LocalServerError(_with_output(f"the setup {ending(setup)}", setup))
+            raise LocalServerError(self._error_text(f"the setup {ending(setup)}", setup.output))
         if self.watcher is not None:
             await self.watcher.start()
         if not self._application.run:
             if problem := await self._wait_until_ready(None):
-                raise LocalServerError(problem)
+                raise LocalServerError(self._error_text(problem))
             yield
             return
-        run = self._record.run = CommandRecord(masked(self._application.run, self._secrets))
+        run = self._record.run = CommandRecord(self._application.run)
         async with AsyncExitStack() as stack:
             urls = self._application.urls
             if any(url.startswith("/") for url in urls) or (self._application.load and not urls):
@@ -184,7 +184,7 @@ class ApplicationRunner:
                     yield
         if problem:
             needs_advice = self._application.uses_docker and not self._application.docker_bridge
-            raise LocalServerError(_with_output(problem, run) + f"\n{_CONTAINER_ADVICE}" * needs_advice)
+            raise LocalServerError(self._error_text(problem, run.output) + f"\n{_CONTAINER_ADVICE}" * needs_advice)
 
     @asynccontextmanager
     async def probing(self) -> AsyncIterator[None]:
@@ -251,13 +251,22 @@ class ApplicationRunner:
             self._recorder.begin("running the check", self._application.timeout_s, is_limit=True)
             check = self._record.check = await self._run_to_end(self._application.check)
             if check.status in _NOT_STARTED:
-                raise CannotRun(_with_output(f"the check {ending(check)}, so it has not started", check))
+                raise CannotRun(self._error_text(f"the check {ending(check)}, so it has not started", check.output))
         await self._stop()
 
-    def hide_cookies(self) -> None:
+    def hide_secrets(self) -> None:
         recording = self._recorder.recording
         parts = recording.application, recording.events
-        recording.application, recording.events = without_cookies(parts, self._browser.received_cookies)
+        recording.application, recording.events = without_secrets(parts, self._secrets, self._browser.received_cookies)
+
+    def _error_text(self, problem: str, output: Sequence[Line] = ()) -> str:
+        """Return the problem with the end of a command's output, without secrets."""
+        lines = list(output[-_LINES_IN_ERROR:])
+        # In most languages, the last lines of a crash are only its frames.
+        if (error := likely_error(find_errors(output))) and error not in lines:
+            lines[0] = error
+        shown = without_secrets([Line(0, problem), *lines], self._secrets, self._browser.received_cookies)
+        return "\n".join(line.text for line in shown)
 
     @property
     def _probe_pause_s(self) -> float:
@@ -284,11 +293,11 @@ class ApplicationRunner:
         if not (text := self._application.load):
             yield
             return
-        load = self._record.load = CommandRecord(masked(text, self._secrets))
+        load = self._record.load = CommandRecord(text)
         variables = await self._environment()
         async with (
             trio.open_nursery() as nursery,
-            run_in_shell(text, variables, partial(self._add_line, load)) as shell,
+            run_in_shell(text, variables, partial(self._recorder.add_line, load)) as shell,
         ):
             nursery.start_soon(self._follow_load, shell, load)
             yield
@@ -304,16 +313,15 @@ class ApplicationRunner:
         status = await shell.wait()
         if status and not shell.was_stopped and self._recorder.now_s() < self._recorder.recording.baseline_s:
             await shell.wait_for_output()
-            raise CannotRun(_with_output(f"the load ended with status {status} before the first fault", load))
+            raise CannotRun(
+                self._error_text(f"the load ended with status {status} before the first fault", load.output)
+            )
         await self._record_exit(shell, load, self._load_exited)
-
-    def _add_line(self, command: CommandRecord, text: str) -> None:
-        self._recorder.add_line(command, masked(text, self._secrets))
 
     def _add_application_line(self, run: CommandRecord, text: str) -> None:
         if self._application.ready in text:
             self._awaits_ready_text = False
-        self._add_line(run, text)
+        self._recorder.add_line(run, text)
 
     async def _count_requests(self) -> int:
         summary = await trio.to_thread.run_sync(relay_of(self._target.group).summary)
@@ -388,8 +396,8 @@ class ApplicationRunner:
             await self._exited.wait()
 
     async def _run_to_end(self, text: str) -> CommandRecord:
-        record = CommandRecord(masked(text, self._secrets))
-        async with run_in_shell(text, await self._environment(), partial(self._add_line, record)) as command:
+        record = CommandRecord(text)
+        async with run_in_shell(text, await self._environment(), partial(self._recorder.add_line, record)) as command:
             with trio.move_on_after(self._application.timeout_s) as waiting:
                 await command.wait()
         record.timed_out = record.was_stopped = waiting.cancelled_caught
@@ -407,14 +415,6 @@ async def _is_listening(port: int) -> bool:
             return True
     except (OSError, trio.BrokenResourceError):
         return False
-
-
-def _with_output(problem: str, command: CommandRecord) -> str:
-    lines = command.output[-_LINES_IN_ERROR:]
-    # In most languages, the last lines of a crash are only its frames.
-    if (error := likely_error(find_errors(command.output))) and error not in lines:
-        lines[0] = error
-    return "\n".join([problem, *(line.text for line in lines)])
 
 
 def _layout(target: Target, own_name: str, tokens: set[str]) -> WatchedServers:

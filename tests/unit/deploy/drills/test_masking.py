@@ -6,7 +6,7 @@ from uuid import UUID
 
 import pytest
 
-from trivet_deploy.drills.application.masking import masked, secrets_in, without_cookies
+from trivet_deploy.drills.application.masking import masked, secrets_in, without_secrets
 from trivet_deploy.drills.application.probe import named_pages
 
 
@@ -51,7 +51,7 @@ SESSION = "3f2b8c1e-9a4d-4e6f-b7c0-5d1a2e3f4b6c"
 def test_the_id_inside_an_encoded_cookie_is_hidden(cookie):
     key = f"spring:session:{SESSION}"
     assert masked(key, secrets_in([("Cookie", f"SESSION={cookie}")], [], [])) == "spring:session:***"
-    assert without_cookies({key: 1}, [f"SESSION={cookie}"]) == {"spring:session:***1": 1}
+    assert without_secrets({key: 1}, [], [f"SESSION={cookie}"]) == {"spring:session:***1": 1}
 
 
 def test_pages_that_differ_only_in_what_is_hidden_have_different_names():

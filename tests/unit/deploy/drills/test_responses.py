@@ -18,7 +18,7 @@ from trivet_deploy.drills.application.probe import (
     Response,
     parse_header,
 )
-from trivet_deploy.drills.application.runner import Application, ApplicationRunner
+from trivet_deploy.drills.application.runner import Application, ApplicationRunner, CannotRun
 from trivet_deploy.drills.checkers.findings import evaluate
 from trivet_deploy.drills.checkers.responses import CALM_S, works_again
 from trivet_deploy.drills.recorder import Recorder
@@ -300,6 +300,19 @@ async def test_slow_probes_get_the_time_to_show_a_recovery(autojump_clock, monke
     assert judgement.result == result
 
 
+def imitate_echo(monkeypatch, status=0):
+    async def wait():
+        await trio.lowlevel.checkpoint()
+        return status
+
+    @asynccontextmanager
+    async def run_in_shell(command, _, add_line):
+        add_line(command.removeprefix("echo "))
+        yield SimpleNamespace(wait=wait)
+
+    monkeypatch.setattr("trivet_deploy.drills.application.runner.run_in_shell", run_in_shell)
+
+
 async def test_the_secrets_of_headers_stay_out_of_the_recording(monkeypatch):
     lines = [
         "Authorization: Bearer abc.def==",
@@ -308,18 +321,25 @@ async def test_the_secrets_of_headers_stay_out_of_the_recording(monkeypatch):
         "Accept: text/html",
     ]
     text = "echo abc.def== s3cr3t-id k3y-k3y 1 text/html"
-
-    @asynccontextmanager
-    async def run_in_shell(command, _, add_line):
-        add_line(command.removeprefix("echo "))
-        yield SimpleNamespace(wait=trio.lowlevel.checkpoint)
-
-    monkeypatch.setattr("trivet_deploy.drills.application.runner.run_in_shell", run_in_shell)
+    imitate_echo(monkeypatch)
     application = Application(check=text, probe_headers=[*map(parse_header, lines)])
     recording = Recording("fault", "processes", 1, [])
-    await ApplicationRunner(application, TARGET, Recorder(recording), False).finish()
+    runner = ApplicationRunner(application, TARGET, Recorder(recording), False)
+    await runner.finish()
+    recording.application.probes.append(Probe(1, 2, "HTTP 500 no sess:k3y-k3y"))
+    runner.hide_secrets()
+    assert recording.application.probes[0].error == "HTTP 500 no sess:***"
     check = recording.application.check
     assert (check.command, check.output[0].text) == ("echo *** *** *** 1 text/html", "*** *** *** 1 text/html")
+
+
+async def test_the_error_of_a_check_that_cannot_start_shows_no_token_or_received_cookie(monkeypatch):
+    imitate_echo(monkeypatch, 127)
+    application = Application(check="echo k3y-k3y 0123456789abcdef", probe_headers=[("X-Api-Key", "k3y-k3y")])
+    runner = ApplicationRunner(application, TARGET, Recorder(Recording("fault", "processes", 1, [])), False)
+    runner._browser.received_cookies.add("sid=0123456789abcdef")
+    with pytest.raises(CannotRun, match=r"not started\n\*\*\* \*\*\*1$"):
+        await runner.finish()
 
 
 @pytest.mark.parametrize(("sent_rate", "is_noted"), [(7, True), (9, False)])

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 import trio
 
-from trivet_deploy.drills.application.masking import masked, secrets_in, with_url_forms, without_cookies
+from trivet_deploy.drills.application.masking import masked, secrets_in, with_url_forms, without_secrets
 from trivet_deploy.drills.application.watcher import OWN_NAME, GapMeter, Watcher
 from trivet_deploy.drills.checkers.findings import evaluate
 from trivet_deploy.drills.recorder import Recorder
@@ -367,7 +367,7 @@ def test_renewed_cookies_are_hidden_afterwards_and_stay_different_keys(drill):
     drill.connect(OLD, *((f"GET {{b}}:{each}", "$-1") for each in sessions))
     record = ApplicationRecord(CommandRecord("shop", output=[Line(1, f"{sessions[1]} has orders")]))
     record.traffic = TrafficRecord(final=drill.summary())
-    shown = without_cookies(record, ["last=orders", *(f"sid={each}" for each in sessions)])
+    shown = without_secrets(record, [], ["last=orders", *(f"sid={each}" for each in sessions)])
     assert shown.run.output == [Line(1, "***1 has orders")]
     assert [list(each.keys) for each in shown.traffic.final.activities] == [["{b}:***2", "{b}:***1"]]
 
