@@ -252,26 +252,24 @@ def test_a_sentinel_keeps_defaults_that_replace_included_values(tmp_path: Path) 
     lines = ["monitor m 127.0.0.1 1 1", "rename-command m CONFIG c", "known-replica m 127.0.0.1 2", *own, *common]
     more.write_text("".join(f"sentinel {line}\n" for line in lines))
     path.write_text(config_line("include", more))
-
-    def start() -> tuple[Config, Sentinel]:
-        config = loading.load(DISK, path, ())
-        sentinel = Sentinel(MY_ID, random.Random(0), config.options)
-        state_file.restore(config, sentinel)
-        return config, sentinel
-
-    config, sentinel = start()
+    config, sentinel = started_sentinel(path)
     sentinel.options, sentinel.groups["m"].settings = Options(), Settings(1)
     for _ in range(2):
         path.write_text(state_file.render(config.lines, sentinel, (), config.included_words))
-        config, sentinel = start()
+        config, sentinel = started_sentinel(path)
         assert (sentinel.options, sentinel.groups["m"].settings) == (Options(), Settings(1))
+
+
+def started_sentinel(path: Path) -> tuple[Config, Sentinel]:
+    config = loading.load(DISK, path, ())
+    sentinel = Sentinel(MY_ID, random.Random(0), config.options)
+    state_file.restore(config, sentinel)
+    return config, sentinel
 
 
 def saved_and_restarted(path: Path, password: str | None = None) -> Sentinel:
     """Start a sentinel, change its password for other sentinels unless that is None, and let it save its file."""
-    config = loading.load(DISK, path, ())
-    sentinel = Sentinel(MY_ID, random.Random(0), config.options)
-    state_file.restore(config, sentinel)
+    config, sentinel = started_sentinel(path)
     if password is not None:
         sentinel.options.sentinel_pass = password
     path.write_text(state_file.render(config.lines, sentinel, (), config.included_words))

@@ -66,10 +66,11 @@ def present_text(state: ClusterState) -> str:
 
 def replace(state: ClusterState, text: str) -> None:
     """Take a new ledger. If this replica has missed that a slot has left, its return must not look like a claim."""
-    earlier = saved_ledger(state)
-    begun = sum(parse_ledger(text).importing.values()) & ~(sum(earlier.importing.values()) if earlier else 0)
-    if state.myself.is_replica() and begun & state.shard_slots():
-        state.table.release(begun & state.shard_slots())
+    if state.myself.is_replica():
+        earlier = saved_ledger(state)
+        begun = sum(parse_ledger(text).importing.values()) & ~(sum(earlier.importing.values()) if earlier else 0)
+        if returning := begun & state.shard_slots():
+            state.table.release(returning)
     state.table.ledger = text
 
 

@@ -35,7 +35,7 @@ from trivet_wire.failures import unwrap_group
 from trivet_wire.host.file_lock import FileInUse
 from trivet_wire.host.sockets import ListenError
 from trivet_wire.host.tasks import CancelScope, Nursery
-from trivet_wire.host.tls import TlsError
+from trivet_wire.host.tls import TlsError, log_failed_start
 from trivet_wire.units import US_PER_S
 
 
@@ -79,13 +79,8 @@ class Node:
             self._tls.load()
             for listener in open_listeners(self._host, self.config, self._tls):
                 self.reactor.listen(listener)
-        except TlsError as error:
-            log.warning(f"Failed to configure TLS: {error}")
-            return False
-        except ListenError as error:
-            log.warning(f"Cannot listen on {error}. Choose another port or bind address.")
-            # Redis' test suite waits for this line, and then tries another port.
-            log.warning(f"Failed listening on port {self.config.port} (TCP), aborting.")
+        except (TlsError, ListenError) as error:
+            log_failed_start(log.warning, error, self.config.port)
             return False
         if refusal := self._settings.claim_snapshot():
             log.warning(f"Cannot start: {refusal}.")

@@ -11,14 +11,14 @@ from trivet_proxy.shell.driver import VERSION, ProxyDriver
 from trivet_wire.build import build_text
 from trivet_wire.failures import unwrap_group
 from trivet_wire.host.sockets import ListenError
-from trivet_wire.host.tls import TlsError, plain_port
+from trivet_wire.host.tls import TlsError, log_failed_start, plain_port
 from trivet_wire.host.tls_sessions import resuming_context
 from trivet_wire.process import log
 from trivet_wire.process.background import detach, ignore_signals, open_standard_streams
 from trivet_wire.process.host import SystemHost
 from trivet_wire.process.pid_file import pid_file
 from trivet_wire.process.portable import raise_open_files_limit
-from trivet_wire.process.serving import load_tls, log_failed_start, serve_until_signal
+from trivet_wire.process.serving import load_tls, serve_until_signal
 from trivet_wire.process.title import listen_address, show_title
 
 USAGE: Final = 'usage: trivet proxy [/path/to/proxy.conf] --sentinels "host:port ..." [--option value ...]'
@@ -64,7 +64,7 @@ def _run_process(config: Config) -> int:
         sockets = host.listen(config.bind, port, config.tcp_backlog)
         sockets += map(tls.listener, host.listen(config.bind, config.tls_port, config.tcp_backlog))
     except (TlsError, ListenError) as error:
-        log_failed_start(error, config.port)
+        log_failed_start(lambda line: log.log("warning", line), error, config.port)
         return 1
     driver.proxy.tls_fields = lambda: tls.info(host)
     log.log("notice", f"Running mode=proxy, port={config.port or config.tls_port}, pid={host.pid}.")

@@ -14,12 +14,12 @@ from trivet_sentinel.shell.startup import SavedSentinel, listen_without_tls, rea
 from trivet_sentinel.system.scripts import Scripts
 from trivet_wire.build import build_text
 from trivet_wire.host.sockets import ListenError
-from trivet_wire.host.tls import TlsError, client_context
+from trivet_wire.host.tls import TlsError, client_context, log_failed_start
 from trivet_wire.process import linux, log
 from trivet_wire.process.background import detach, ignore_signals, open_standard_streams
 from trivet_wire.process.host import SystemHost
 from trivet_wire.process.pid_file import pid_file
-from trivet_wire.process.serving import load_tls, log_failed_start, serve_until_signal
+from trivet_wire.process.serving import load_tls, serve_until_signal
 from trivet_wire.process.title import listen_address, show_title
 from trivet_wire.version import REDIS_VERSION
 
@@ -68,7 +68,7 @@ def _run_process(saved: SavedSentinel) -> int:
         sockets = listen_without_tls(host, config)
         sockets += map(tls.listener, host.listen(config.bind, config.tls_port, config.tcp_backlog))
     except (TlsError, ListenError) as error:
-        log_failed_start(error, config.port)
+        log_failed_start(_warn, error, config.port)
         return 1
     driver.server.cpu_seconds = _cpu_seconds
     driver.server.tls_fields = lambda: tls.info(host)

@@ -13,6 +13,7 @@ from typing import Any, Final
 import attrs
 
 from trivet_wire.host.certificates import VERIFY_FLAGS
+from trivet_wire.host.sockets import ListenError
 
 _VERSIONS: Final = {
     "tlsv1": ssl.TLSVersion.TLSv1,
@@ -33,6 +34,16 @@ LinkContext = Callable[[], ssl.SSLContext | None]
 
 class TlsError(Exception):
     """A context cannot be made from the settings. The message names the setting and the reason."""
+
+
+def log_failed_start(warn: Callable[[str], object], error: TlsError | ListenError, port: int) -> None:
+    """Say why a node, a sentinel or a proxy cannot open its ports."""
+    if isinstance(error, TlsError):
+        warn(f"Failed to configure TLS: {error}")
+    else:
+        warn(f"Cannot listen on {error}. Choose another port or bind address.")
+        # Redis' test suite waits for this line, and then tries another port.
+        warn(f"Failed listening on port {port} (TCP), aborting.")
 
 
 @attrs.frozen

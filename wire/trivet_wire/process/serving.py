@@ -8,8 +8,7 @@ from typing import Protocol
 import trio
 
 from trivet_wire.host.host import Host
-from trivet_wire.host.sockets import ListenError
-from trivet_wire.host.tls import TlsError, TlsSettings, server_context
+from trivet_wire.host.tls import TlsSettings, server_context
 from trivet_wire.host.tls_contexts import MakeContext, TlsContexts
 from trivet_wire.process import log
 from trivet_wire.process.supervision import notify_systemd
@@ -27,13 +26,6 @@ def load_tls(settings: TlsSettings, port: int, for_links: MakeContext | None) ->
     tls = TlsContexts()
     tls.load(settings, [make for make in (server_context if port else None, for_links) if make is not None])
     return tls
-
-
-def log_failed_start(error: TlsError | ListenError, port: int) -> None:
-    what = "configure TLS:" if isinstance(error, TlsError) else "listen on"
-    log.log("warning", f"Could not {what} {error}")
-    # Redis' test suite waits for this line, and then tries another port.
-    log.log("warning", f"Failed listening on port {port} (TCP), aborting.")
 
 
 async def serve_until_signal(
