@@ -178,6 +178,20 @@ def test_a_write_only_for_the_file_survives_a_restart(world):
     assert node.run("LRANGE l 0 -1") == [b"b"]
 
 
+@pytest.mark.parametrize("commands", ["DEBUG POPULATE 300 key 10000", "MULTI\nDEBUG POPULATE 300 key 10000\nEXEC"])
+def test_populated_keys_survive_a_restart_and_reach_no_replica(world, commands):
+    node = world.start()
+    replica = world.start(node)
+    replica.wait_for(node)
+    node.first.run_all(f"SELECT 2\n{commands}\nSET both 1")
+    replica.wait_for(node)
+    assert replica.first.run_all("SELECT 2\nKEYS *") == [b"OK", [b"both"]]
+    world.cut([replica], [node])
+    node.run("RENAME key:7 seven")
+    node.restart(replica_recovery_wait=0)
+    assert node.first.run_all("SELECT 2\nDBSIZE\nSTRLEN seven") == [b"OK", 301, 10000]
+
+
 @pytest.mark.parametrize("target", ["REPL_REPLICA", "REPL_NONE"])
 @pytest.mark.parametrize("has_failed_rewrite", [False, True])
 def test_commands_that_need_an_omitted_write_are_skipped(world, target, has_failed_rewrite):
