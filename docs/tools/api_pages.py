@@ -49,6 +49,7 @@ show how to use them. {_GENERATED}"""
 
 # Callers get objects of these classes from a method, and do not call their constructors.
 _RETURNED: Final = {
+    "Patch",
     *(
         "BaseClient",
         "Pipeline",
@@ -76,6 +77,9 @@ _FOR_TRIVET: Final = {
     *("Connection.can_read", "Connection.can_read_destructive", "Redis.auto_close_connection_pool"),
     *("Connection.send_command", "Connection.should_reconnect"),
     *("Redis.execute_command", "ConnectionPool.SENSITIVE_REPR_KEYS"),
+    *("RedisCluster.execute_command", "RedisCluster.pipeline", "RedisCluster.keyslot", "RedisCluster.mget_nonatomic"),
+    *("RedisCluster.mset_nonatomic", "SentinelConnectionPool.owns_connection", "Sentinel.replica_for"),
+    "Sentinel.sentinels",
     *("Worker.raise_unseen_error", "Metrics.__call__", "Health.__bool__"),
     *("ServerGroup.replace_by", "ServerGroup.new_logs", "ServerGroup.set_delays", "ServerGroup.servers"),
 }

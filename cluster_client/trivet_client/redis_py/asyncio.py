@@ -3,12 +3,17 @@
 `trivet_client.redis_py` has the blocking classes, and `trivet_client.redis_py.asyncio` those for asyncio. Both need the
 extra `redis-py`. Replies and exceptions are those of redis-py. A `redis.ConnectionError` is also a `ClusterUnavailable`
 if nothing has been written, or a `ConnectionLost` if the command, or a part of the pipeline, may have run.
+
+Both modules also have all other names of redis-py, such as `StrictRedis`, `WatchError`, `exceptions` and
+`client.Pipeline`. So a program can import them as `redis`.
 """
 
 import inspect
 import math
 import sys
-from collections.abc import AsyncIterator, Iterable
+import warnings
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from functools import cache
 from typing import Any, Final, Self
 
 import hiredis
@@ -23,18 +28,39 @@ import redis.asyncio
 from trivet_client.errors import ClientError
 from trivet_client.redis_py import plans
 from trivet_client.redis_py.conversation import Conversation
+from trivet_client.redis_py.names import REPLACEMENTS, Patch, lookup, patch_redis_py, with_defaults
 from trivet_client.redis_py.replies import NO_RETRY, ClusterUnavailable, ConnectionLost, converted, for_redis_py
 from trivet_client.redis_py.runner import KeyIteration
 from trivet_client.redis_py.settings import SHARED, arguments_of_url, check_class, divide, settings_of, with_pool
 from trivet_client.redis_py.sources import shared_dispatcher
 from trivet_client.scans import DEFAULT_COUNT
+from trivet_client.slots import key_slot
+from trivet_wire.addresses import Address
 
-__all__ = ["Redis", "ConnectionPool", "Connection"]
+__all__ = [
+    "Redis",
+    "from_url",
+    "patch_redis_py",
+    "Patch",
+    "Sentinel",
+    "RedisCluster",
+    "ConnectionPool",
+    "BlockingConnectionPool",
+    "SentinelConnectionPool",
+    "Connection",
+    "SSLConnection",
+    "UnixDomainSocketConnection",
+]
 
 # The option of execute_command() that carries a `KeyIteration` to the connection.
 _ITERATION: Final = "trivet_iteration"
 _PARAMETERS: Final = list(inspect.signature(redis.asyncio.Redis.__init__).parameters.values())[1:]
 _POSITIONAL: Final = [each.name for each in _PARAMETERS if each.kind is each.POSITIONAL_OR_KEYWORD]
+# These arguments tune how the `RedisCluster` of redis-py follows a cluster.
+_OF_CLUSTERS: Final = frozenset(
+    {"cluster_error_retry_attempts", "reinitialize_steps", "topology_refresh_min_interval"}
+    | {"dynamic_startup_nodes", "require_full_coverage", "skip_full_coverage_check"}
+)
 
 
 class Connection(redis.asyncio.Connection):
@@ -144,18 +170,34 @@ class Connection(redis.asyncio.Connection):
             raise for_redis_py(error) from None
 
 
+class SSLConnection(Connection):
+    """A `Connection` that always uses TLS."""
+
+    def __init__(self, **arguments: Any) -> None:
+        super().__init__(**arguments | {"ssl": True})
+
+
+class UnixDomainSocketConnection(Connection):
+    """A `Connection` to the unix socket at `path`."""
+
+    def __init__(self, path: str, **arguments: Any) -> None:
+        super().__init__(**{"ssl": False, **arguments}, path=path)
+
+
 class ConnectionPool(redis.asyncio.ConnectionPool):
     """A pool of `Connection`, for libraries that take a pool or its class. It takes the arguments of `Redis`."""
 
     SENSITIVE_REPR_KEYS = frozenset({"credential_provider", "password", "ssl_password", "sentinel_password"})
+    _with_defaults = staticmethod(with_defaults)
 
     def __init__(
         self, connection_class: Any = Connection, max_connections: int | None = None, **arguments: Any
     ) -> None:
-        if connection_class is redis.asyncio.SSLConnection:
-            connection_class, arguments["ssl"] = Connection, True
+        arguments = self._with_defaults(arguments | {"max_connections": max_connections})
+        max_connections = arguments.pop("max_connections")
+        connection_class = REPLACEMENTS.get(connection_class, connection_class)
         check_class(connection_class, Connection)
-        arguments.setdefault("ssl", False)
+        arguments["ssl"] = issubclass(connection_class, SSLConnection) or arguments.get("ssl", False)
         # A wrong argument raises its error now, and not at the first command. The later connections reuse its settings.
         self._first_connection = connection_class(**arguments)
         # Calls wait during a failover, so the limit of redis-py would soon refuse them.
@@ -166,8 +208,51 @@ class ConnectionPool(redis.asyncio.ConnectionPool):
         """Return a pool for a URL, as in `Redis.from_url`."""
         return cls(**arguments | arguments_of_url(url))
 
-    def set_retry(self, retry: object) -> None:
+    def set_retry(self, retry: Any) -> None:
         divide({"retry": retry})  # It only warns.
+
+
+class BlockingConnectionPool(redis.asyncio.BlockingConnectionPool, ConnectionPool):
+    """A `ConnectionPool` whose callers wait for `timeout` seconds if `max_connections` are in use."""
+
+    def __init__(self, max_connections: int = 50, timeout: float | None = 20, *values: Any, **arguments: Any) -> None:
+        super().__init__(max_connections, timeout, *values, **arguments)  # type: ignore[no-untyped-call, unused-ignore]
+
+
+class _PoolOfASentinel(ConnectionPool):
+    """The defaults of `patch_redis_py`, such as a password, are for the servers with the data."""
+
+    _with_defaults = staticmethod(lambda arguments: arguments)
+
+
+class SentinelConnectionPool(redis.asyncio.SentinelConnectionPool, ConnectionPool):
+    """A `ConnectionPool` for the group `service_name`. With `is_master=False`, its reads go to the replicas."""
+
+    def __init__(self, service_name: str, sentinel_manager: Any, **arguments: Any) -> None:
+        pools = [sentinel.connection_pool for sentinel in sentinel_manager.sentinels]
+        # Sorted, because discover_master() reorders the sentinels, and only equal arguments share a client.
+        addresses = sorted(Address(each.connection_kwargs["host"], each.connection_kwargs["port"]) for each in pools)
+        if not addresses:
+            raise ValueError("at least one sentinel is needed")
+        if sentinel_manager.min_other_sentinels:
+            warnings.warn("trivet_client heeds min_other_sentinels only in discover_master()", stacklevel=3)
+        if not arguments.get("is_master", True):
+            arguments["read_from_replicas"] = True
+        elif (host := getattr(sentinel_manager, "_force_master_ip", None)) is not None:
+            arguments["address_remap"] = _to_host(host)
+        arguments.setdefault("connection_class", SSLConnection if arguments.get("ssl") else Connection)
+        arguments |= {"host": addresses[0].host, "port": addresses[0].port, "sentinel_group": service_name}
+        arguments["further_hosts"] = ",".join(map(str, addresses[1:]))
+        # The `Sentinel` of redis-py adds a `retry` of its own.
+        of_sentinels = {name: value for name, value in sentinel_manager.sentinel_kwargs.items() if name != "retry"}
+        arguments["sentinel_options"] = _PoolOfASentinel(**of_sentinels)._first_connection._settings.options
+        super().__init__(service_name, sentinel_manager, **arguments)  # type: ignore[no-untyped-call, unused-ignore]
+        del self.connection_kwargs["connection_pool"]
+        # The base class drops `ssl` if the caller names a connection class.
+        self.connection_kwargs["ssl"] = arguments.get("ssl") or self.connection_kwargs["ssl"]
+
+    # A connection follows a failover, so the pool keeps it. The async pool of redis-py 6.2 lacks the method.
+    owns_connection: Any = getattr(redis.asyncio.ConnectionPool, "owns_connection", lambda _self, _connection: True)
 
 
 class Redis(redis.asyncio.Redis):
@@ -207,6 +292,122 @@ class Redis(redis.asyncio.Redis):
         options[_ITERATION] = KeyIteration()
         keys: AsyncIterator[Any] = super().scan_iter(match, DEFAULT_COUNT if count is None else count, _type, **options)
         return keys
+
+
+class RedisCluster(Redis):
+    """A `Redis` with the arguments of redis-py's `RedisCluster`. By default, its pipelines are not transactions.
+
+    Commands reach the nodes that they concern, and reply as one server would. So `target_nodes` raises TypeError, and
+    methods for single nodes, such as `get_nodes`, are missing.
+    """
+
+    def __init__(
+        self, host: str | None = None, port: int = 6379, startup_nodes: Iterable[Any] | None = None, **arguments: Any
+    ) -> None:
+        for name in sorted(_OF_CLUSTERS & arguments.keys()):
+            del arguments[name]
+            warnings.warn(f"trivet_client ignores the option {name}: it has its own way to find nodes", stacklevel=2)
+        if arguments.pop("load_balancing_strategy", None) is not None:
+            arguments["read_from_replicas"] = True
+        if (url := arguments.pop("url", None)) is not None:
+            arguments |= arguments_of_url(url)
+        addresses = [Address(host, port)] if host else []
+        addresses += [Address(node.host, node.port) for node in startup_nodes or ()]
+        if addresses and url is None:
+            further = [*map(str, addresses[1:]), *filter(None, [arguments.get("further_hosts")])]
+            arguments |= {"host": addresses[0].host, "port": addresses[0].port, "further_hosts": ",".join(further)}
+        elif url is None and "connection_pool" not in arguments:
+            raise redis.RedisClusterException("RedisCluster needs a host, startup_nodes or a url")
+        if "max_connections" in arguments:
+            arguments["max_connections_per_node"] = arguments.pop("max_connections")
+        super().__init__(**arguments)
+
+    async def execute_command(self, *words: Any, **options: Any) -> Any:
+        if options.pop("target_nodes", None) is not None:
+            raise TypeError("trivet_client cannot honour target_nodes: each command reaches the nodes that it concerns")
+        return await super().execute_command(*words, **options)  # type: ignore[no-untyped-call, unused-ignore]
+
+    def pipeline(self, transaction: Any = None, shard_hint: Any = None) -> Any:
+        return super().pipeline(bool(transaction), shard_hint)
+
+    def keyslot(self, key: Any) -> int:
+        pool: Any = self.connection_pool
+        return key_slot(bytes(pool.get_encoder().encode(key)))
+
+    mget_nonatomic: Any = Redis.mget
+
+    async def mset_nonatomic(self, mapping: Mapping[Any, Any]) -> Any:
+        slots: dict[int, dict[Any, Any]] = {}
+        for key, value in mapping.items():
+            slots.setdefault(self.keyslot(key), {})[key] = value
+        pipeline = self.pipeline()
+        for part in slots.values():
+            pipeline.mset(part)
+        return await pipeline.execute()
+
+
+class Sentinel(redis.asyncio.Sentinel):
+    """A subclass of the `Sentinel` of redis-py. The clients of `master_for` and `slave_for` wait through a failover.
+
+    `sentinel_kwargs` are for the connections to the sentinels. The other arguments are those of `Redis`.
+    """
+
+    def __init__(
+        self,
+        sentinels: Iterable[tuple[str, int]],
+        min_other_sentinels: int = 0,
+        sentinel_kwargs: Mapping[str, Any] | None = None,
+        force_master_ip: str | None = None,
+        **arguments: Any,
+    ) -> None:
+        super().__init__([], min_other_sentinels, sentinel_kwargs, force_master_ip, **arguments)  # type: ignore[no-untyped-call, unused-ignore]
+        # One attempt, because discover_master() goes on to the next sentinel.
+        own = {name: value for name, value in self.sentinel_kwargs.items() if name != "retry"} | {"retry_timeout_s": 0}
+        self.sentinels = [Redis.from_pool(_PoolOfASentinel(host=host, port=port, **own)) for host, port in sentinels]
+
+    def master_for(
+        self,
+        service_name: str,
+        redis_class: Any = Redis,
+        connection_pool_class: Any = SentinelConnectionPool,
+        **arguments: Any,
+    ) -> Any:
+        """Return a client for the primary of the group."""
+        return super().master_for(service_name, redis_class, connection_pool_class, **arguments)  # type: ignore[no-untyped-call, unused-ignore]
+
+    def slave_for(
+        self,
+        service_name: str,
+        redis_class: Any = Redis,
+        connection_pool_class: Any = SentinelConnectionPool,
+        **arguments: Any,
+    ) -> Any:
+        """Return a client whose reads go to the replicas of the group. Its writes go to the primary."""
+        return super().slave_for(service_name, redis_class, connection_pool_class, **arguments)  # type: ignore[no-untyped-call, unused-ignore]
+
+    replica_for = slave_for
+
+
+def from_url(url: str, **arguments: Any) -> Redis:
+    """The same as `Redis.from_url`."""
+    return Redis.from_url(url, **arguments)
+
+
+def __getattr__(name: str) -> Any:
+    return lookup(redis.asyncio, name)
+
+
+REPLACEMENTS.update({getattr(redis.asyncio, name): globals()[name] for name in __all__ if hasattr(redis.asyncio, name)})
+REPLACEMENTS[redis.asyncio.SentinelManagedConnection] = Connection
+REPLACEMENTS[redis.asyncio.SentinelManagedSSLConnection] = SSLConnection
+# isinstance() answers as in redis-py.
+Redis.register(redis.asyncio.client.Pipeline)
+redis.asyncio.RedisCluster.register(RedisCluster)
+
+
+@cache
+def _to_host(host: str) -> Callable[[Address], Address]:
+    return lambda address: Address(host, address.port)
 
 
 async def _wait(conversation: Conversation, timeout_s: float | None) -> bool:

@@ -24,7 +24,7 @@ _PLACE: Final = frozenset({"host", "port", "path", "ssl", "further_hosts", "sent
 # The pool of redis-py takes `max_connections`.
 _OURS: Final = frozenset(
     {*fields_dict(Options), *NAMES_OF_REDIS_PY, *_PLACE, "credential_provider", "split_transactions"}
-    | {"sentinel_username", "sentinel_password", "key_prefix", "db_as_prefix"}
+    | {"sentinel_username", "sentinel_password", "sentinel_options", "key_prefix", "db_as_prefix"}
 )
 _IGNORED: Final = urls.IGNORED | {"driver_info": urls.IGNORED["lib_name"]}
 _REFUSED: Final = frozenset({"redis_connect_func", "command_packer", "socket_type", "cache", "cache_config"})
@@ -42,6 +42,8 @@ class Settings:
         self._arguments = arguments
         self._is_async = is_async
         query = {name: value for name, value in arguments.items() if name not in _PLACE}
+        # A `Sentinel` has `Options` of its own for its sentinels, which can also differ in TLS.
+        of_sentinels: Options | None = query.pop("sentinel_options", None)
         common = query.pop("key_prefix", b"")
         if not isinstance(common, str | bytes):
             raise TypeError("key_prefix must be str or bytes")
@@ -57,7 +59,7 @@ class Settings:
         db_as_prefix = _take_flag(query, "db_as_prefix")
         self.url = urls.parse_url(f"{_place(arguments)}?{urlencode(query)}", objects, trusts_system=True)
         self.options = as_options(self.url.options)
-        self.sentinel_options = as_options(self.url.sentinel_options)
+        self.sentinel_options = of_sentinels or as_options(self.url.sentinel_options)
         if self.url.group == "":
             raise ValueError("the URL must name a group: redis+sentinel://host:port/group")
         self.prefix: KeyPrefix | None = None
