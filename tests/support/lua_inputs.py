@@ -148,7 +148,7 @@ CALLS: Final[dict[str, Callable[[random.Random], bytes]]] = {
     "return cmsgpack.unpack_one(given, 1)": packed_bytes,
     "return cmsgpack.unpack_limit(given, 2, 1)": packed_bytes,
     "return struct.size(given)": lambda rng: struct_format(rng).encode(),
-    "return loadstring('return struct.pack(' .. given .. ')')()": packing,
+    "return loadstring('return (struct.pack(' .. given .. '))')()": packing,
     "return struct.unpack(given:sub(21), given:sub(1, 20), 2)": data_and_format,
     "return loadstring('return bit.' .. given)()": bit_operation,
     "return tostring(loadstring('return ' .. given)())": lambda rng: number(rng).encode(),

@@ -13,12 +13,14 @@ arguments.py     Lua values as arguments of Python functions
 errors.py        errors that Python functions raise in Lua
 
 bits.py structs.py serializers.py    the script libraries `bit`, `struct`, `cjson` and `cmsgpack`
+json_decoder.py msgpack_decoder.py   the decoders of the last two
+tables.py tables.lua                 build the tables of the decoders
 randomness.py                        math.random
 sandbox.lua base.lua errors.lua      the sandbox, Lua's own libraries in it, and its errors
 guards.lua                           guards against the defects of Lua 5.1.5
 long.lua                             integers of 64 bits in texts, on Windows
 patterns.lua                         string.find and the like, if C could take very long
-replies.lua cjson.lua cmsgpack.lua   script results as replies, JSON, MessagePack
+replies.lua cjson.lua cmsgpack.lua   script results as replies, and the encoders of JSON and MessagePack
 
 lupa also has LuaJIT 2.1, which still gets fixes. But scripts for Redis give other results there, even with the JIT
 compiler off. The order of pairs(), and so the text of cjson.encode(), changes from one start to the next. Many errors

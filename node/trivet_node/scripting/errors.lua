@@ -9,13 +9,29 @@ local host = ...
 local PRELUDE, null = host.PRELUDE, host.null
 local PREFIX = PRELUDE:sub(2) .. ':'
 local getinfo, type, tostring, tonumber, next = debug.getinfo, type, tostring, tonumber, next
-local sub, match, find = string.sub, string.match, string.find
+local sub, match, find, select, unpack = string.sub, string.match, string.find, select, unpack
 
 -- The kinds of errors that Python raises (errors.py).
 local REPLY, COUNTED_REPLY, ARGUMENT, PLAIN = 1, 2, 3, 4
 
 local function is_ours(info)
   return info.source == PRELUDE
+end
+
+-- The name of each result of host.with_signed_zeros().
+local stand_ins = {}
+
+-- Returns a stand-in for a Python function. lupa would pass -0 as the integer 0, so the function gets the text `-0`.
+function host.with_signed_zeros(body, name)
+  local function stand_in(...)
+    local values, count = {...}, select('#', ...)
+    for index = 1, count do
+      if values[index] == 0 then values[index] = tostring(values[index]) end
+    end
+    return (body(unpack(values, 1, count)))
+  end
+  stand_ins[stand_in] = name
+  return stand_in
 end
 
 -- Returns four stack frames of an error. The error is the one being handled, or the one that has ended `thread`.
@@ -36,8 +52,13 @@ local function trace(thread)
     raiser = frame(level)
   end
   local caller = frame(level + 1)
-  local outer, ours = raiser, nil
-  if raiser and raiser.what == 'C' then
+  local outer, ours, is_in_c = raiser, nil, raiser and raiser.what == 'C'
+  if is_in_c and caller and stand_ins[caller.func] then
+    level = level + 1
+    raiser, caller = caller, frame(level + 1)
+    if caller and caller.what == 'tail' then raiser.name = stand_ins[raiser.func] end
+  end
+  if is_in_c then
     level = level + 1
     outer = caller
   end

@@ -24,15 +24,8 @@ from trivet_node.scripting.gateway import Gateway
 from trivet_node.scripting.memory import SPARE_BYTES, VALUE_BYTES, LuaMemory
 from trivet_node.scripting.randomness import ScriptRandom
 from trivet_node.scripting.replies import ReplyReader
-from trivet_node.scripting.serializers import (
-    JSON_CONSTANTS,
-    PACK_CONSTANTS,
-    Json,
-    MessagePack,
-    pack_float,
-    parse_prefix,
-    unpack_float,
-)
+from trivet_node.scripting.serializers import JSON_CONSTANTS, PACK_CONSTANTS, Json, MessagePack, pack_float
+from trivet_node.scripting.tables import TableBuilder
 
 # The name of the sandbox's own Lua chunks. A script cannot give this name to a chunk.
 _CHUNK_NAME: Final = b"=\1"
@@ -245,9 +238,7 @@ class LuaState:
                 b"load": self._load_file,
                 b"functions": self._functions,
                 b"loading_functions": self._loading_functions,
-                b"strtod": parse_prefix,
                 b"pack_float": _wrap_function(self._gateway, self._memory, pack_float, False),
-                b"unpack_float": unpack_float,
             }
         )
         return self._load_file(b"sandbox.lua")(host)
@@ -256,15 +247,15 @@ class LuaState:
         source = pkgutil.get_data("trivet_node.scripting", name.decode())
         return self._runtime.eval(b"loadstring")(source, _CHUNK_NAME)
 
-    def _functions(self, decode: Any, store: Any, new: Any, unpack: Any, spread: Any) -> Any:
+    def _functions(self, tables: Any, store: Any, new: Any) -> Any:
         """Return the functions and the constants of scripts, by paths such as `redis.call`."""
-
+        builder = TableBuilder(tables, self._memory)
         functions: dict[str, Function] = {
             **bits.FUNCTIONS,
             **structs.FUNCTIONS,
             **ScriptRandom().functions(),
-            **self._make_json(decode, store, new).functions(),
-            **MessagePack(unpack, spread).functions(),
+            **self._make_json(builder, store, new).functions(),
+            **MessagePack(builder).functions(),
             **self._api.functions(),
         }
         if self._register is None:
@@ -274,15 +265,15 @@ class LuaState:
             table[name.encode()] = function
         return table, self._table({**CONSTANTS, **JSON_CONSTANTS, **PACK_CONSTANTS})
 
-    def _make_json(self, decode: Any, store: Any, new: Any) -> Json:
+    def _make_json(self, builder: TableBuilder, store: Any, new: Any) -> Json:
         """Return a new instance of cjson. Two nested functions that call each other would keep the Lua state alive."""
 
         def new_json() -> object:
-            json = self._make_json(decode, store, new)
+            json = self._make_json(builder, store, new)
             return new(self._table(json.functions()), self._table(JSON_CONSTANTS), json.number)
 
         self._json_instances += 1
-        return Json(self._json_instances, decode, store, new_json)
+        return Json(self._json_instances, builder, store, new_json)
 
     def _loading_functions(self) -> Any:
         """Return the functions and constants for a library while it is loaded."""

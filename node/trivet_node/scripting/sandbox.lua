@@ -75,7 +75,11 @@ end
 
 local interface = {}
 host.real_table, host.environment, host.null, host.interface = real_table, environment, null, interface
-function host.contents(object) return real_table[object] or object end
+
+-- lupa needs memory to pass a table or a function to Python.
+function host.lift_limit_if_near()
+  if gcinfo() > SMALL_KB then host.lift_limit() end
+end
 
 ---------------------------------------------------------------- interrupting
 
@@ -159,10 +163,9 @@ end
 host.load('errors.lua')(host)
 host.load('base.lua')(host)
 host.load('replies.lua')(host)
-local json_encoder, decode_json = host.load('cjson.lua')(host)
-local pack, unpack_from = host.load('cmsgpack.lua')(host)
+local json_encoder = host.load('cjson.lua')(host)
+local pack = host.load('cmsgpack.lua')(host)
 local base, fail, explain = host.base, host.fail, host.explain
-local unpack = unpack
 
 -- Adds functions and constants, named by paths such as `redis.call`, to the libraries in `into`.
 local function add_to_libraries(into, functions, constants)
@@ -198,19 +201,15 @@ local function new_json(functions, constants, instance)
   return json_instance(add_to_libraries({}, functions, constants).cjson, instance)
 end
 
--- Returns the position, if it is given, and then the values.
-local function spread(values, count, position)
-  if position then return position, unpack(values, 1, count) end
-  return unpack(values, 1, count)
-end
-
 local function fill(into, contents)
   for name, value in next, contents do into[name] = type(value) == 'table' and readonly(value) or value end
 end
 
-add_to_libraries(base, host.functions(decode_json, store, new_json, unpack_from, spread))
+add_to_libraries(base, host.functions(host.load('tables.lua')(host), store, new_json))
 json_instance(base.cjson, 1)
 base.cmsgpack.pack = pack
+base.struct.pack = host.with_signed_zeros(base.struct.pack, 'pack')
+base.redis.sha1hex = host.with_signed_zeros(base.redis.sha1hex, 'sha1hex')
 base.os = {clock = os.clock}
 fill(globals, base)
 -- Valkey's name for `redis`.
@@ -284,8 +283,7 @@ local function outcome(ok, result)
   finish()
   if not ok then return false, false, (kind == 'string' and result or 'execution failure') end
   if kind == 'table' then
-    -- lupa needs memory to pass a table or a function to Python.
-    if gcinfo() > SMALL_KB then host.lift_limit() end
+    host.lift_limit_if_near()
     return true, result
   end
   if kind == 'string' or kind == 'number' or kind == 'boolean' then return result end

@@ -1,28 +1,22 @@
-"""The script libraries `cjson` and `cmsgpack`: their arguments and settings. cjson.lua and cmsgpack.lua do the rest.
+"""The script libraries `cjson` and `cmsgpack`: their arguments and settings. (Redis: lua_cjson.c, lua_cmsgpack.c.)
 
-For decoding, a script calls a Python function, which calls Lua. In this way errors have the same position as those of
-the C libraries. For encoding, the script calls Lua directly. (Redis: lua_cjson.c, lua_cmsgpack.c.)
+The decoders are in Python. The encoders are in cjson.lua and cmsgpack.lua, because lupa would pass them each element of
+a table by itself, and would change some values.
 """
 
-import re
 import struct
 from collections.abc import Callable
 from typing import Any, Final, final
 
-from trivet_node.scripting.arguments import NOTHING, integer, low_bits, optional_integer, parse_number, text
-from trivet_node.scripting.errors import PLAIN, ScriptError, argument_error
+from trivet_node.scripting.arguments import integer, low_bits, optional_integer, text
+from trivet_node.scripting.errors import ScriptError, argument_error
+from trivet_node.scripting.json_decoder import JsonDecoder
+from trivet_node.scripting.msgpack_decoder import MessagePackDecoder
+from trivet_node.scripting.tables import TableBuilder
 
 _INT_MAX: Final = 2**31 - 1
 _DEPTH: Final = 1000
 _PRECISION_MAX: Final = 14
-# The number of values that Lua's unpack() can return: two fewer than in the C library.
-_RESULTS_MAX: Final = 7997
-_TOO_MANY_RESULTS: Final = b"stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)"
-_NUMBER: Final = re.compile(
-    rb"[+-]?(?:0[xX](?:[0-9a-fA-F]+\.?[0-9a-fA-F]*|\.[0-9a-fA-F]+)(?:[pP][+-]?[0-9]+)?"
-    rb"|(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?|infinity|inf|nan(?:\([0-9A-Za-z_]*\))?)",
-    re.IGNORECASE,
-)
 _OFF_ON: Final = (b"off", b"on")
 _OFF_ON_NULL: Final = (b"off", b"on", b"null")
 
@@ -39,12 +33,12 @@ PACK_CONSTANTS: Final[dict[str, object]] = {
 class Json:
     """One instance of cjson with its settings.
 
-    `decode` decodes a text, `store` changes a setting of the instance's encoder, and `new` creates another instance.
+    `store` changes a setting of the instance's encoder, and `new` creates another instance.
     """
 
-    def __init__(self, number: int, decode: Any, store: Any, new: Callable[[], object]) -> None:
+    def __init__(self, number: int, builder: TableBuilder, store: Any, new: Callable[[], object]) -> None:
         self.number: int = number
-        self._decode: Any = decode
+        self._builder: TableBuilder = builder
         self._store: Any = store
         self._new: Callable[[], object] = new
         self._sparse_convert: int = 0
@@ -74,11 +68,12 @@ class Json:
     def _decode_text(self, *arguments: object) -> object:
         if len(arguments) != 1:
             raise argument_error(1, b"expected 1 argument")
-        ok, result = self._decode(text(arguments, 0), self._decode_depth, self._decodes_invalid != 0)
-        arguments = ()
-        if not ok:
-            raise ScriptError(result)
-        return result
+        decoder = JsonDecoder(text(arguments, 0), self._builder, self._decode_depth, self._decodes_invalid != 0)
+        try:
+            return decoder.decode()
+        except BaseException:
+            self._builder.discard()
+            raise
 
     def _new_instance(self, *arguments: object) -> object:
         return self._new()
@@ -129,11 +124,10 @@ class Json:
 
 @final
 class MessagePack:
-    """The functions of cmsgpack without `pack`. `spread` returns the elements of a Lua table as separate values."""
+    """The functions of cmsgpack without `pack`."""
 
-    def __init__(self, unpack: Any, spread: Any) -> None:
-        self._unpack: Any = unpack
-        self._spread: Any = spread
+    def __init__(self, builder: TableBuilder) -> None:
+        self._builder: TableBuilder = builder
 
     def functions(self) -> dict[str, Callable[..., object]]:
         """Return the functions for scripts, by name."""
@@ -164,14 +158,13 @@ class MessagePack:
             shown = (low_bits(offset), low_bits(len(data)))
             raise ScriptError(b"Start offset %d greater than input length %d." % shown)
         takes_all = limit == 0 and offset == 0
-        ok, result, count, position = self._unpack(data, offset + 1, _INT_MAX if takes_all else limit, not takes_all)
-        if not ok:
-            raise ScriptError(result, PLAIN if count else 0)
-        if count > _RESULTS_MAX:
-            raise ScriptError(_TOO_MANY_RESULTS)
-        if takes_all:
-            return self._spread(result, count, None) if count else NOTHING
-        return self._spread(result, count, -1 if position > len(data) else position - 1)
+        try:
+            return MessagePackDecoder(data, offset, self._builder).decode(
+                _INT_MAX if takes_all else limit, not takes_all
+            )
+        except BaseException:
+            self._builder.discard()
+            raise
 
 
 def pack_float(value: float) -> bytes:
@@ -185,23 +178,6 @@ def pack_float(value: float) -> bytes:
     except OverflowError:
         pass
     return b"\xcb" + struct.pack(">d", value)
-
-
-def unpack_float(data: bytes) -> float:
-    """Return the number in the 4 or 8 bytes of a MessagePack float or double."""
-    value: float = struct.unpack(">f" if len(data) == 4 else ">d", data)[0]
-    return value
-
-
-def parse_prefix(data: bytes, begin: int) -> tuple[object, ...]:
-    """Parse a number at `begin`, counted from 1. Return it and the position behind it.
-
-    Return False instead of the number if there is none. (C: strtod.)
-    """
-    match = _NUMBER.match(data, begin - 1)
-    if match is None:
-        return False, begin
-    return parse_number(match.group().partition(b"(")[0]), match.end() + 1
 
 
 def _check_count(arguments: tuple[object, ...], most: int) -> None:
