@@ -33,3 +33,52 @@ def assert_same(sides: tuple[EnginePeer, SocketPeer], body: str, cases: list[byt
 def test_results_and_errors_are_the_same(sides: tuple[EnginePeer, SocketPeer], body: str) -> None:
     rng = random.Random(body)
     assert_same(sides, body, [CALLS[body](rng) for _ in range(CASES)])
+
+
+# The layout of a table shows in the order of pairs(), and in its length after a hole.
+LAYOUT: Final = "local t = %s(given) local keys = {} for k in pairs(t) do keys[#keys + 1] = tostring(k) end t[2] = nil "
+ODD_JSON: Final = [
+    *b"-0 [-0] -0.0 0x1F 0x 0x.8p1 +1 01 -01 1. 1.e2 -.5 .5 - 1e 1e+ 1E-2 1e999 -1e999 1e-999 nan -NaN nan(1)".split(),
+    *b"Infinity -inf infi nul TRUE 18446744073709551617 9007199254740993 9223372036854775808 [1,] [,1] {,} [}".split(),
+    *rb'"\u0000" "\u00e9" "\uD83D\uDE00" "\udc00" "\ud800\u0041" "\U0041" "\ "\" "a\/" {"a":1,"a":null} {1:2}'.split(),
+    *(b"", b"\0", b"1\0", b"12\0x", b'["a\0"]', b'{"\xff\xc3":"\x80\n\t\\n\xfe"}', b"\xef\xbb\xbf1"),
+    b'"' + b"\xff\\n" * 30_000 + b'"',
+    b"[" + b",".join(b'{"k%d":[%d,null]}' % (number, number) for number in range(1500)) + b"]",
+]
+ODD_PACKS: Final = [
+    bytes.fromhex(text)
+    for text in (
+        *("a2ff80", "81a1ffa1fe", "820101c302", "83010102c00103", "93c001c0", "c0c0", "ca80000000", "91ca80000000"),
+        *("81c001", "81c0", "81c091", "81ca7fc0000001", "8191019102", "81818001820102a16180", "9001a1619102c0"),
+        *("cfffffffffffffffff", "d37fffffffffffffff", "c40161", "d40101", "ddffffffff01", "dbffffffff61", ""),
+        "dc0bb8" + "81a16191c3" * 3000,
+    )
+]
+
+
+@pytest.mark.parametrize(
+    ("body", "cases"),
+    [
+        ("return cjson.decode(given)", ODD_JSON),
+        ("local json = cjson.new() json.decode_invalid_numbers(false) return json.decode(given)", ODD_JSON),
+        ("return (cjson.encode(cjson.decode(given)))", ODD_JSON),
+        ("return (cjson.encode(given))", [bytes([code]) for code in range(256)]),
+        ("return #cjson.decode(given)", [b"[" * depth + b"]" * depth for depth in (1000, 1001)]),
+        (
+            LAYOUT % "cjson.decode" + "return keys, #t",
+            [b"[1,2,3]", b"[1,2,3,4,5]", b"{%s}" % b",".join(b'"k%d":1' % number for number in range(1200))],
+        ),
+        (LAYOUT % "cmsgpack.unpack" + "return keys, #t", [b"\x93\1\2\3", b"\x95\1\xc0\3\xc0\5", b"\x83\3\1\2\1\1\1"]),
+        ("return cmsgpack.unpack(given)", ODD_PACKS),
+        ("return cmsgpack.unpack_limit(given, 2)", ODD_PACKS),
+        ("return select('#', cmsgpack.unpack(given))", [b"\1" * 7999, b"\1" * 8000, b"\x90" * 7998, b"\x90" * 7999]),
+        (
+            "return #cmsgpack.unpack(given)",
+            [head * depth + b"\1" for head in (b"\x91", b"\x81\1") for depth in (3999, 4000)],
+        ),
+        ("local n = -tonumber(given) return struct.pack('dfs', n, n, n), redis.sha1hex(n)", [b"0", b"-0", b"1"]),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_odd_inputs_give_the_same(sides: tuple[EnginePeer, SocketPeer], body: str, cases: list[bytes]) -> None:
+    assert_same(sides, body, cases)

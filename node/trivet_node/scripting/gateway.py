@@ -47,6 +47,10 @@ class Gateway:
         """Serve other clients if the script has run too long. Return an error to end the script, else b""."""
         raise NotImplementedError
 
+    def running_ms(self) -> int:
+        """Return for how long the script has been running."""
+        return 0
+
     def is_repeatable(self) -> bool:
         """Return whether the calls of interrupt() must not depend on the speed of the processor."""
         return False

@@ -31,6 +31,10 @@ from trivet_node.scripting.tables import TableBuilder
 _CHUNK_NAME: Final = b"=\1"
 # Up to this number, keys and arguments are passed on the Lua stack; more are passed in tables.
 _STACK_ARGUMENTS_MAX: Final = 200
+# The largest number of instructions between two calls of the hook. One instruction can copy or compare a string of any
+# length. So if they take longer than _SLOW_MS, the next call comes after one instruction, and then after more and more.
+_INSTRUCTIONS_MAX: Final = 1000
+_SLOW_MS: Final = 20
 _STATUSES_MIN: Final = 8
 # The message of Lua when its allocator fails.
 _NO_MEMORY: Final = b"not enough memory"
@@ -76,6 +80,9 @@ class LuaState:
         self._json_instances: int = 0
         # What has ended the script and must end its caller, too: the end of a simulated process, or Ctrl-C.
         self._ending: BaseException | None = None
+        self._instructions: int = _INSTRUCTIONS_MAX
+        # Gateway.running_ms() at the last call of the hook.
+        self._interrupted_ms: int = 0
         self._runtime: Any = LuaRuntime(
             encoding=None,
             source_encoding="latin-1",
@@ -189,6 +196,7 @@ class LuaState:
 
     def _begin(self, arguments: list[bytes]) -> None:
         """Prepare a call into Lua. Raises LuaMemoryError if there is no room for the arguments."""
+        self._interrupted_ms = 0
         memory = self._memory
         memory.limit_bytes = self._gateway.memory_limit_bytes(self._register is not None)
         size: i64 = 0
@@ -227,6 +235,7 @@ class LuaState:
         host = self._runtime.table_from(
             {
                 b"PRELUDE": _CHUNK_NAME,
+                b"INSTRUCTIONS_MAX": _INSTRUCTIONS_MAX,
                 b"is_for_scripts": self._register is None,
                 b"is_repeatable": self._gateway.is_repeatable(),
                 b"describe": self._describe,
@@ -300,11 +309,12 @@ class LuaState:
         return INTERNAL, REPLY, 0
 
     def _interrupt(self) -> object:
+        """Return the error that must end the script, or the number of instructions until the next call."""
         if not self._memory.reserve(0):
             self._memory.stop_growth()
             return OUT_OF_MEMORY
         try:
-            return self._gateway.interrupt() or False
+            return self._gateway.interrupt() or self._pace()
         except Exception:
             self._gateway.log_exception()
             return INTERNAL
@@ -312,6 +322,13 @@ class LuaState:
             # As a Lua error, a script could catch it and go on for ever.
             self._ending = error
             return INTERNAL
+
+    def _pace(self) -> int:
+        running_ms = self._gateway.running_ms()
+        is_slow = running_ms - self._interrupted_ms > _SLOW_MS
+        self._interrupted_ms = running_ms
+        self._instructions = 1 if is_slow else min(2 * self._instructions, _INSTRUCTIONS_MAX)
+        return self._instructions
 
     def _raise_ending(self) -> None:
         error, self._ending = self._ending, None

@@ -11,10 +11,6 @@
 -- (Redis: script_lua.c, eval.c, function_lua.c.)
 
 local host = ...
--- The largest number of instructions between two calls of hook().
-local INSTRUCTIONS = 1000
--- If they take longer than this, the next call comes after one instruction, and then after more and more.
-local SLOW_S = 0.02
 -- Number of runs between two looks at the garbage that scripts have left, and the garbage that is worth a collection.
 local COLLECT_EVERY, GARBAGE_KB = 50, 1024
 -- A state with less memory is far from the smallest limit on it.
@@ -23,7 +19,7 @@ local SMALL_KB = 8192
 local getinfo, sethook, debug_metatable = debug.getinfo, debug.sethook, debug.getmetatable
 local setmetatable, setfenv, type, next, error, xpcall = setmetatable, setfenv, type, next, error, xpcall
 local tostring, collectgarbage, match, gsub = tostring, collectgarbage, string.match, string.gsub
-local as_function, gcinfo, select, min = python.as_function, gcinfo, select, math.min
+local as_function, gcinfo, select = python.as_function, gcinfo, select
 local PRELUDE = host.PRELUDE
 
 if string.format('%d', 2^32) ~= '4294967296' then string.format, tonumber = host.load('long.lua')() end
@@ -87,12 +83,12 @@ end
 host.killed = false
 
 local hook
-local instructions = INSTRUCTIONS
+-- The number of instructions between two calls of hook(). host.interrupt() chooses it.
+local instructions = host.INSTRUCTIONS_MAX
 
 -- Makes Lua call hook() again and again in the running coroutine.
 local function watch() sethook(hook, '', instructions) end
 
--- The processor time, and its value at the last hook().
 local clock, hooked_s = os.clock, 0
 if host.is_repeatable then
   -- Each call counts as a tenth of a millisecond.
@@ -105,7 +101,10 @@ end
 
 -- Calls hook() if the script may have used a millisecond of processor time since the last time.
 local function hook_if_due()
-  if clock() - hooked_s >= 0.001 then sethook(hook, '', 1) end
+  local now_s = clock()
+  if now_s - hooked_s < 0.001 then return end
+  hooked_s = now_s
+  sethook(hook, '', 1)
 end
 
 -- Returns a function that does the same as the C function `name`, which may take long. A script that calls it again and
@@ -121,13 +120,14 @@ function hook(event)
   has_hook_run = true
   if not host.running then return end
   if not host.killed then
-    host.killed = host.interrupt()
-    -- One instruction can copy or compare a string of any length.
-    local now_s = clock()
-    instructions, hooked_s = now_s - hooked_s > SLOW_S and 1 or min(2 * instructions, INSTRUCTIONS), now_s
-    if not host.killed then return watch() end
+    local answer = host.interrupt()
+    if type(answer) == 'number' then
+      instructions = answer
+      return watch()
+    end
+    host.killed = answer
   end
-  if event ~= 'line' then sethook(hook, 'l', INSTRUCTIONS) end
+  if event ~= 'line' then sethook(hook, 'l', instructions) end
   -- If the script catches this error, the hook raises it again at the next line.
   if getinfo(2, 'S').source ~= PRELUDE then error({err = host.killed}) end
 end

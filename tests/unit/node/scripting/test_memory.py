@@ -41,6 +41,7 @@ def node():
         "for i = 1, 200 do t[i] = struct.pack('ic0', i, s) end",
         "for i = 1, 200 do t[i] = cmsgpack.unpack(cmsgpack.pack({i .. s, 0.5})) end",
         "return #cjson.decode('[' .. ('[],'):rep(4e5) .. '1]')",
+        "return #cmsgpack.unpack('\\221\\0\\16\\0\\0' .. ('\\144'):rep(2^20))",
         "for i = 1, 10 do t[i] = s end return #cjson.encode(t)",
         "for i = 1, 200 do t[i] = s end return t",
         "coroutine.wrap(function() return s:rep(200) end)()",

@@ -356,6 +356,46 @@ def test_scripts_with_slow_instructions_are_interrupted_often() -> None:
     assert gateway.interrupts > 30
 
 
+@pytest.mark.parametrize(("step_ms", "counts"), [(0, range(5, 20)), (100, range(500, 20_000))])
+def test_the_hook_runs_more_often_while_instructions_take_long(step_ms: int, counts: range) -> None:
+    class SlowGateway(Gateway):
+        interrupts = 0
+
+        def interrupt(self) -> bytes:
+            self.interrupts += 1
+            return b""
+
+        def running_ms(self) -> int:
+            return self.interrupts * step_ms
+
+    gateway = SlowGateway()
+    machine = LuaState(gateway)
+    machine.run(machine.compile(b"for i = 1, 1e4 do end"), 0, [])
+    assert gateway.interrupts in counts
+
+
+@pytest.mark.parametrize(
+    ("decode", "data"),
+    [
+        (b"cjson.decode", b"[" + b"1," * 50_000 + b"1]"),
+        (b"cjson.decode", b'"' + b"\\n" * 500_000 + b'"'),
+        (b"cmsgpack.unpack", b"\xdc\xc3\x50" + b"\1" * 50_000),
+    ],
+    ids=["array", "string", "MessagePack"],
+)
+def test_a_kill_ends_a_decoder_and_leaves_nothing_for_the_next(decode: bytes, data: bytes) -> None:
+    class KillingGateway(Gateway):
+        answers = [b"", b"", b"ERR killed"]  # noqa: RUF012
+
+        def interrupt(self) -> bytes:
+            return self.answers.pop(0) if self.answers else b""
+
+    machine = LuaState(KillingGateway())
+    result = machine.run(machine.compile(b"return %s(ARGV[1])" % decode), 0, [data])
+    assert result.text == b"ERR killed"
+    assert machine.run(machine.compile(b"return cjson.encode(cjson.decode('[[2]]'))"), 0, []) == b"[[2]]"
+
+
 @pytest.mark.parametrize(
     ("use", "flush"),
     [
