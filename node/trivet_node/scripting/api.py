@@ -52,8 +52,6 @@ class RedisApi:
         self._gateway: Gateway = gateway
         # None before attach() and after the Lua state is closed.
         self._replies: ReplyReader | None = None
-        # Prepared tables {ok="OK"}. LuaState creates them between scripts, because no coroutine runs then.
-        self.statuses: list[object] = []
 
     def attach(self, replies: ReplyReader | None) -> None:
         """Set the converter of replies; None when the Lua state is closed."""
@@ -113,7 +111,7 @@ class RedisApi:
             self._gateway.log(truncate(level), b" ".join([text for text in texts if text is not None]))
         return NOTHING
 
-    def run(self, words: list[bytes] | None) -> bytes:
+    def _run(self, words: list[bytes] | None) -> bytes:
         """Run a command and return its encoded reply. None: an argument is neither a string nor a number.
 
         An error that INFO has not counted begins with `!` instead of `-`.
@@ -135,9 +133,7 @@ class RedisApi:
             word = argument if isinstance(argument, bytes) else command_argument(argument)
             if word is not None:
                 words.append(word)
-        reply = self.run(words if len(words) == len(arguments) else None)
-        if reply == b"+OK\r\n" and self.statuses:
-            return self.statuses.pop()
+        reply = self._run(words if len(words) == len(arguments) else None)
         replies = self._replies
         assert replies is not None
         kind = reply[0]

@@ -1,7 +1,7 @@
 -- cjson.encode(). Errors are raised as tables that hold the message. (Redis: deps/lua/src/lua_cjson.c, version 2.1.0.)
 
 local host = ...
-local null, real_table = host.null, host.real_table
+local null, real_table, digits = host.null, host.real_table, host.digits
 local find, char, gsub, format, concat = string.find, string.char, string.gsub, string.format, table.concat
 local type, next, rawget, error, pcall, select = type, next, rawget, error, pcall, select
 
@@ -29,6 +29,7 @@ end
 local settings
 
 local function number(value)
+  if digits[value] and settings.precision >= 3 then return digits[value] end
   if value ~= value or value == 1 / 0 or value == -1 / 0 then
     if settings.invalid == 0 then refuse(value, 'must not be NaN or Inf') end
     if settings.invalid == 2 then return 'null' end

@@ -35,7 +35,6 @@ _STACK_ARGUMENTS_MAX: Final = 200
 # length. So if they take longer than _SLOW_MS, the next call comes after one instruction, and then after more and more.
 _INSTRUCTIONS_MAX: Final = 1000
 _SLOW_MS: Final = 20
-_STATUSES_MIN: Final = 8
 # The message of Lua when its allocator fails.
 _NO_MEMORY: Final = b"not enough memory"
 # The functions that need no memory of Lua for their results.
@@ -94,7 +93,7 @@ class LuaState:
         )
         self._memory: LuaMemory = LuaMemory(self._runtime)
         interface = self._load_sandbox()
-        self._replies: ReplyReader = ReplyReader(interface, self._memory)
+        self._replies: ReplyReader = ReplyReader(self._runtime, interface, self._memory)
         self._api.attach(self._replies)
         self._run: Any = interface[b"run"]
         self._run_with: Any = interface[b"run_with"]
@@ -102,7 +101,6 @@ class LuaState:
         self._compile: Any = interface[b"compile"]
         self._load: Any = interface[b"load"]
         self._encode: Any = interface[b"encode"]
-        self._statuses: Any = interface[b"statuses"]
         self._abandon: Any = interface[b"abandon"]
 
     def compile(self, body: bytes) -> object:
@@ -187,11 +185,10 @@ class LuaState:
             # This dict holds the Python objects that Lua can reach. lupa expects that Python's collector clears it.
             if isinstance(held, dict):
                 held.clear()
-        self._api.statuses.clear()
         self._api.attach(None)
         self._register = None
         self._run = self._run_with = self._run_function = self._compile = None
-        self._load = self._encode = self._statuses = self._abandon = None
+        self._load = self._encode = self._abandon = None
         self._runtime = None
 
     def _begin(self, arguments: list[bytes]) -> None:
@@ -204,10 +201,6 @@ class LuaState:
             size += len(argument) + VALUE_BYTES
         if not memory.reserve(size):
             raise LuaMemoryError
-        # Tables {ok="OK"}, the most common reply of commands.
-        statuses = self._api.statuses
-        if len(statuses) < _STATUSES_MIN:
-            statuses.extend(self._statuses())
 
     def _outcome(self, result: Any) -> object:
         """Return the result for a tuple from outcome() of sandbox.lua."""

@@ -5,6 +5,7 @@ local host = ...
 local DEPTH_MAX = 7995
 local type, next, rawget, select, getmetatable = type, next, rawget, select, debug.getmetatable
 local sub, match, format, gsub, concat = string.sub, string.match, string.format, string.gsub, table.concat
+local digits = host.digits
 
 local encode_table
 
@@ -12,10 +13,10 @@ local encode_table
 local function encode(out, value, protocol, script_protocol, errors, depth)
   local kind = type(value)
   if kind == 'string' then
-    out[#out + 1] = '$' .. #value .. '\r\n' .. value .. '\r\n'
+    out[#out + 1] = '$' .. (digits[#value] or #value) .. '\r\n' .. value .. '\r\n'
   elseif kind == 'number' then
     -- Redis on x86 turns NaN and numbers beyond 64 bits into the lowest integer. On ARM, format() would not.
-    out[#out + 1] = format(':%d\r\n', value < 2^63 and value or -2^63)
+    out[#out + 1] = ':' .. (digits[value] or format('%d', value < 2^63 and value or -2^63)) .. '\r\n'
   elseif kind == 'table' then
     return encode_table(out, value, protocol, script_protocol, errors, depth + 1)
   elseif kind == 'boolean' and script_protocol == 3 then
@@ -79,7 +80,7 @@ local function encode_array(out, value, protocol, script_protocol, errors, depth
     encode(out, element, protocol, script_protocol, errors, depth)
     element = rawget(value, count + 1)
   end
-  out[head] = '*' .. count .. '\r\n'
+  out[head] = '*' .. (digits[count] or count) .. '\r\n'
 end
 
 local function encode_error(out, text, errors, is_counted)
@@ -147,19 +148,9 @@ function interface.mapped(kind, ...)
   return found
 end
 
-function interface.tagged(kind, value) return {[kind] = value} end
-
 function interface.verbatim(kind, text)
   local found = {}
   found.string = text
   found.format = kind
   return {verbatim_string = found}
-end
-
-function interface.statuses()
-  local function make(count, ...)
-    if count == 0 then return ... end
-    return make(count - 1, {ok = 'OK'}, ...)
-  end
-  return make(64)
 end

@@ -31,13 +31,13 @@ class ReplyReader:
     It keeps no object for a Lua table, because such an object must not outlive its coroutine (lua_state.py).
     """
 
-    def __init__(self, interface: Any, memory: LuaMemory) -> None:
+    def __init__(self, runtime: Any, interface: Any, memory: LuaMemory) -> None:
         self.memory: LuaMemory = memory
         self._pack: Any = interface[b"pack"]
         self._append: Any = interface[b"append"]
         self._mapped: Any = interface[b"mapped"]
         self._extend: Any = interface[b"extend"]
-        self._tagged: Any = interface[b"tagged"]
+        self._table_from: Any = runtime.table_from
         self._counted_error: Any = interface[b"counted_error"]
         self._verbatim: Any = interface[b"verbatim"]
         self._data: bytes = b""
@@ -51,8 +51,11 @@ class ReplyReader:
         kind = data[0]
         if kind == _COLON:
             return int(data[1:-2])
-        if not self.memory.reserve(len(data) if kind == _DOLLAR else len(data) + VALUE_BYTES * data.count(b"\r\n$")):
+        is_single = kind in (_DOLLAR, _PLUS)
+        if not self.memory.reserve(len(data) if is_single else len(data) + VALUE_BYTES * data.count(b"\r\n$")):
             raise LuaMemoryError
+        if kind == _PLUS:
+            return self.status(data[1:-2])
         if kind == _DOLLAR:
             if data[1] == _MINUS:
                 return False
@@ -68,11 +71,11 @@ class ReplyReader:
         """Return a Lua table for an error. `is_counted`: INFO has counted it already."""
         if is_counted:
             return self._counted_error(text)
-        return self._tagged(b"err", text)
+        return self._table_from({b"err": text})
 
     def status(self, text: bytes) -> object:
         """Return a Lua table for a status reply."""
-        return self._tagged(b"ok", text)
+        return self._table_from({b"ok": text})
 
     def table(self, items: list[Any]) -> Any:
         """Return a Lua table with `items`."""
@@ -117,7 +120,7 @@ class ReplyReader:
             text = self._text(int(line))
             return self._verbatim(text[:3], text[4:])
         if kind == _COMMA:
-            return self._tagged(b"double", float(line))
+            return self._table_from({b"double": float(line)})
         # A null, or a boolean.
         return None if kind == _UNDERSCORE else line == b"t"
 

@@ -72,6 +72,10 @@ end
 local interface = {}
 host.real_table, host.environment, host.null, host.interface = real_table, environment, null, interface
 
+-- The digits of each number from 1 to 999. Lua makes them with sprintf(), which takes as long as fifty instructions.
+host.digits = {}
+for number = 1, 999 do host.digits[number] = tostring(number) end
+
 -- lupa needs memory to pass a table or a function to Python.
 function host.lift_limit_if_near()
   if gcinfo() > SMALL_KB then host.lift_limit() end
@@ -189,7 +193,7 @@ end
 
 -- Adds `encode` and `null` to the table of a new cjson instance.
 local function json_instance(into, instance)
-  local settings = {converts = false, ratio = 2, safe = 10, depth = 1000, invalid = 0, format = '%.14g'}
+  local settings = {converts = false, ratio = 2, safe = 10, depth = 1000, invalid = 0, precision = 14, format = '%.14g'}
   encoders[instance] = settings
   into.encode = json_encoder(settings)
   into.null = null
@@ -282,12 +286,10 @@ local function outcome(ok, result)
   end
   finish()
   if not ok then return false, false, (kind == 'string' and result or 'execution failure') end
-  if kind == 'table' then
-    host.lift_limit_if_near()
-    return true, result
-  end
-  if kind == 'string' or kind == 'number' or kind == 'boolean' then return result end
-  return nil
+  if kind == 'number' or kind == 'string' or kind == 'boolean' then return result end
+  if kind ~= 'table' then return nil end
+  host.lift_limit_if_near()
+  return true, result
 end
 
 local function split_keys(count, ...)

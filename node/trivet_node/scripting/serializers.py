@@ -102,6 +102,7 @@ class Json:
     def _set_precision(self, *arguments: object) -> int:
         _check_count(arguments, 1)
         self._precision = _bounded(arguments, 0, self._precision, 1, _PRECISION_MAX)
+        self._store(self.number, b"precision", self._precision)
         self._store(self.number, b"format", b"%%.%dg" % self._precision)
         return self._precision
 
