@@ -76,6 +76,7 @@ ODD_PACKS: Final = [
             "return #cmsgpack.unpack(given)",
             [head * depth + b"\1" for head in (b"\x91", b"\x81\1") for depth in (3999, 4000)],
         ),
+        ("return select('#', struct.unpack(given, given))", [b"b" * count for count in (7996, 7997, 7998, 9000)]),
         ("local n = -tonumber(given) return struct.pack('dfs', n, n, n), redis.sha1hex(n)", [b"0", b"-0", b"1"]),
     ],
     ids=lambda value: value if isinstance(value, str) else "",

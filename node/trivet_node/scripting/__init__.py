@@ -6,6 +6,7 @@ libraries.py     function libraries and their loader
 shebang.py       the first line of scripts and libraries
 lua_state.py     a Lua state with the sandbox
 memory.py        the limit on its memory
+pace.py          when a script is interrupted
 gateway.py       what the server provides for scripts
 api.py           the table `redis`
 replies.py       command replies as Lua values

@@ -9,6 +9,7 @@ from lupa.lua51 import LuaMemoryError
 from trivet_node.scripting.arguments import NOTHING, command_argument, number_or_none, text_or_none, truncate
 from trivet_node.scripting.errors import COUNTED_REPLY, INTERNAL, OUT_OF_MEMORY, REPLY, ScriptError
 from trivet_node.scripting.gateway import Gateway
+from trivet_node.scripting.pace import Pace
 from trivet_node.scripting.replies import ReplyReader
 from trivet_wire.version import REDIS_VERSION
 
@@ -48,7 +49,8 @@ CONSTANTS: Final[dict[str, object]] = {
 class RedisApi:
     """The functions of `redis` for one Lua state."""
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: Gateway, pace: Pace) -> None:
+        self._pace: Pace = pace
         self._gateway: Gateway = gateway
         # None before attach() and after the Lua state is closed.
         self._replies: ReplyReader | None = None
@@ -133,18 +135,20 @@ class RedisApi:
             word = argument if isinstance(argument, bytes) else command_argument(argument)
             if word is not None:
                 words.append(word)
-        reply = self._run(words if len(words) == len(arguments) else None)
         replies = self._replies
         assert replies is not None
-        kind = reply[0]
         error = None
         try:
+            self._pace.give_way()
+            reply = self._run(words if len(words) == len(arguments) else None)
+            kind = reply[0]
             if kind not in (_MINUS, _EXCLAMATION):
                 return replies.read(reply)
-            if not returns_errors:
-                error = ScriptError(reply[1:-2], COUNTED_REPLY if kind == _MINUS else REPLY)
-            elif replies.memory.reserve(len(reply)):
+            if returns_errors:
                 return replies.error(reply[1:-2], kind == _MINUS)
+            error = ScriptError(reply[1:-2], COUNTED_REPLY if kind == _MINUS else REPLY)
+        except ScriptError as killed:
+            error = ScriptError(killed.text, REPLY)
         except LuaMemoryError:
             pass
         replies.memory.lift()

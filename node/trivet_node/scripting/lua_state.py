@@ -22,6 +22,7 @@ from trivet_node.scripting.api import CONSTANTS, LOADING_CONSTANTS, RedisApi
 from trivet_node.scripting.errors import INTERNAL, OUT_OF_MEMORY, REPLY, ScriptError
 from trivet_node.scripting.gateway import Gateway
 from trivet_node.scripting.memory import SPARE_BYTES, VALUE_BYTES, LuaMemory
+from trivet_node.scripting.pace import INSTRUCTIONS_MAX, Pace
 from trivet_node.scripting.randomness import ScriptRandom
 from trivet_node.scripting.replies import ReplyReader
 from trivet_node.scripting.serializers import JSON_CONSTANTS, PACK_CONSTANTS, Json, MessagePack, pack_float
@@ -31,10 +32,6 @@ from trivet_node.scripting.tables import TableBuilder
 _CHUNK_NAME: Final = b"=\1"
 # Up to this number, keys and arguments are passed on the Lua stack; more are passed in tables.
 _STACK_ARGUMENTS_MAX: Final = 200
-# The largest number of instructions between two calls of the hook. One instruction can copy or compare a string of any
-# length. So if they take longer than _SLOW_MS, the next call comes after one instruction, and then after more and more.
-_INSTRUCTIONS_MAX: Final = 1000
-_SLOW_MS: Final = 20
 # The message of Lua when its allocator fails.
 _NO_MEMORY: Final = b"not enough memory"
 # The functions that need no memory of Lua for their results.
@@ -74,14 +71,12 @@ class LuaState:
     def __init__(self, gateway: Gateway, register: Function | None = None) -> None:
         self._gateway: Gateway = gateway
         self._register: Function | None = register
-        self._api: RedisApi = RedisApi(gateway)
+        self._pace: Pace = Pace(gateway)
+        self._api: RedisApi = RedisApi(gateway, self._pace)
         # Number of instances that cjson.new() has created.
         self._json_instances: int = 0
         # What has ended the script and must end its caller, too: the end of a simulated process, or Ctrl-C.
         self._ending: BaseException | None = None
-        self._instructions: int = _INSTRUCTIONS_MAX
-        # Gateway.running_ms() at the last call of the hook.
-        self._interrupted_ms: int = 0
         self._runtime: Any = LuaRuntime(
             encoding=None,
             source_encoding="latin-1",
@@ -95,6 +90,7 @@ class LuaState:
         interface = self._load_sandbox()
         self._replies: ReplyReader = ReplyReader(self._runtime, interface, self._memory)
         self._api.attach(self._replies)
+        self._pace.run_hook = interface[b"run_hook"]
         self._run: Any = interface[b"run"]
         self._run_with: Any = interface[b"run_with"]
         self._run_function: Any = interface[b"run_function"]
@@ -186,14 +182,14 @@ class LuaState:
             if isinstance(held, dict):
                 held.clear()
         self._api.attach(None)
-        self._register = None
+        self._register = self._pace.run_hook = None
         self._run = self._run_with = self._run_function = self._compile = None
         self._load = self._encode = self._abandon = None
         self._runtime = None
 
     def _begin(self, arguments: list[bytes]) -> None:
         """Prepare a call into Lua. Raises LuaMemoryError if there is no room for the arguments."""
-        self._interrupted_ms = 0
+        self._pace.hooked_ms = 0
         memory = self._memory
         memory.limit_bytes = self._gateway.memory_limit_bytes(self._register is not None)
         size: i64 = 0
@@ -228,7 +224,7 @@ class LuaState:
         host = self._runtime.table_from(
             {
                 b"PRELUDE": _CHUNK_NAME,
-                b"INSTRUCTIONS_MAX": _INSTRUCTIONS_MAX,
+                b"INSTRUCTIONS_MAX": INSTRUCTIONS_MAX,
                 b"is_for_scripts": self._register is None,
                 b"is_repeatable": self._gateway.is_repeatable(),
                 b"describe": self._describe,
@@ -240,7 +236,7 @@ class LuaState:
                 b"load": self._load_file,
                 b"functions": self._functions,
                 b"loading_functions": self._loading_functions,
-                b"pack_float": _wrap_function(self._gateway, self._memory, pack_float, False),
+                b"pack_float": _wrap_function(self._gateway, self._memory, self._pace, pack_float, False),
             }
         )
         return self._load_file(b"sandbox.lua")(host)
@@ -254,7 +250,7 @@ class LuaState:
         builder = TableBuilder(tables, self._memory)
         functions: dict[str, Function] = {
             **bits.FUNCTIONS,
-            **structs.FUNCTIONS,
+            **structs.functions(self._pace),
             **ScriptRandom().functions(),
             **self._make_json(builder, store, new).functions(),
             **MessagePack(builder).functions(),
@@ -287,7 +283,7 @@ class LuaState:
     def _table(self, contents: Any) -> Any:
         return self._runtime.table_from(
             {
-                name.encode(): _wrap_function(self._gateway, self._memory, value, name in _NUMERIC)
+                name.encode(): _wrap_function(self._gateway, self._memory, self._pace, value, name in _NUMERIC)
                 if callable(value)
                 else value
                 for name, value in contents.items()
@@ -307,7 +303,7 @@ class LuaState:
             self._memory.stop_growth()
             return OUT_OF_MEMORY
         try:
-            return self._gateway.interrupt() or self._pace()
+            return self._gateway.interrupt() or self._pace.next_instructions()
         except Exception:
             self._gateway.log_exception()
             return INTERNAL
@@ -315,13 +311,6 @@ class LuaState:
             # As a Lua error, a script could catch it and go on for ever.
             self._ending = error
             return INTERNAL
-
-    def _pace(self) -> int:
-        running_ms = self._gateway.running_ms()
-        is_slow = running_ms - self._interrupted_ms > _SLOW_MS
-        self._interrupted_ms = running_ms
-        self._instructions = 1 if is_slow else min(2 * self._instructions, _INSTRUCTIONS_MAX)
-        return self._instructions
 
     def _raise_ending(self) -> None:
         error, self._ending = self._ending, None
@@ -333,7 +322,7 @@ def _refuse(*arguments: object) -> object:
     raise AttributeError("scripts have no access to objects")
 
 
-def _wrap_function(gateway: Gateway, memory: LuaMemory, function: Function, is_numeric: bool) -> Function:
+def _wrap_function(gateway: Gateway, memory: LuaMemory, pace: Pace, function: Function, is_numeric: bool) -> Function:
     """Wrap a function for Lua, so that it raises only ScriptError, and Lua has room for its result.
 
     The exception must hold no frame with arguments, because an object for a Lua table would live too long in it.
@@ -341,7 +330,10 @@ def _wrap_function(gateway: Gateway, memory: LuaMemory, function: Function, is_n
 
     def wrapped(*arguments: object) -> object:
         try:
-            return function(*arguments) if is_numeric else _call_with_room(memory, function, arguments)
+            if is_numeric:
+                return function(*arguments)
+            pace.give_way()
+            return _call_with_room(memory, function, arguments)
         except LuaMemoryError:
             failure = ScriptError(OUT_OF_MEMORY, REPLY)
         except ScriptError as error:

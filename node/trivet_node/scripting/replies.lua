@@ -120,7 +120,8 @@ local interface = host.interface
 
 -- Returns a table as an encoded reply, followed by the errors in it that INFO has not counted, a line each.
 function interface.encode(value, protocol, script_protocol)
-  local out, errors = {}, {}
+  -- Room for the pieces of a short reply saves three enlargements.
+  local out, errors = {nil, nil, nil, nil, nil, nil, nil, nil}, {}
   encode(out, value, protocol, script_protocol, errors, 0)
   if errors[1] then return concat(out), concat(errors, '\n') end
   return concat(out)

@@ -68,7 +68,9 @@ class ReplyReader:
             self._data = b""
 
     def error(self, text: bytes, is_counted: bool) -> object:
-        """Return a Lua table for an error. `is_counted`: INFO has counted it already."""
+        """Return a Lua table for an error. `is_counted`: INFO has counted it already. Raises LuaMemoryError."""
+        if not self.memory.reserve(len(text)):
+            raise LuaMemoryError
         if is_counted:
             return self._counted_error(text)
         return self._table_from({b"err": text})

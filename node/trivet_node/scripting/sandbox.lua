@@ -322,6 +322,11 @@ function interface.run_function(body, keys, arguments)
   return outcome(xpcall(function() return (body(keys, arguments)) end, fail))
 end
 
+function interface.run_hook()
+  host.run_hook()
+  return host.killed
+end
+
 -- Compiles a script. Returns the function, or the compiler's message.
 function interface.compile(text, name)
   local chunk, message = base.loadstring(text, name)

@@ -10,15 +10,19 @@ c0       the whole string; when unpacking, a string whose length is the number b
 import math
 import struct
 from collections.abc import Callable
+from functools import partial
 from typing import Final, final
 
 from trivet_node.scripting.arguments import number, number_or_none, optional_integer, text, truncate
 from trivet_node.scripting.errors import ScriptError, argument_error
+from trivet_node.scripting.pace import Pace
+from trivet_node.scripting.tables import STACK_MAX
 
 _INT_MAX: Final = 2**31 - 1
 _SIZE_MAX: Final = 2**64 - 1
 _INTEGER_BYTES_MAX: Final = 32
 _ALIGNMENT_MAX: Final = 8
+_UNINTERRUPTED_OPTIONS: Final = 1000
 _INTEGERS: Final = b"bBhHlLTiI"
 _SIZES: Final[dict[int, int]] = {
     ord("b"): 1,
@@ -41,9 +45,11 @@ _X: Final = ord("x")
 class _Format:
     """Iterates over the options of a format. A zero byte ends it."""
 
-    def __init__(self, text: bytes) -> None:
+    def __init__(self, text: bytes, pace: Pace) -> None:
+        self._pace: Pace = pace
         self._format: bytes = text.split(b"\0", 1)[0]
         self._position: int = 0
+        self._count: int = 0
         self._alignment: int = 1
         self.order: str = "<"
 
@@ -52,6 +58,9 @@ class _Format:
         if self._position == len(self._format):
             return -1
         self._position += 1
+        self._count += 1
+        if self._count % _UNINTERRUPTED_OPTIONS == 0:
+            self._pace.give_way()
         return self._format[self._position - 1]
 
     def size(self, option: int) -> int:
@@ -95,8 +104,8 @@ class _Format:
         return value if self._position > begin else default
 
 
-def _pack(*arguments: object) -> bytes:
-    options = _Format(text(arguments, 0))
+def _pack(pace: Pace, *arguments: object) -> bytes:
+    options = _Format(text(arguments, 0), pace)
     # A missing argument reads as nil.
     given = (*arguments, None)
     index = 1
@@ -153,8 +162,8 @@ def _string_bytes(value: bytes, size: int, option: int, index: int) -> bytes:
     return value[:size] if size else value
 
 
-def _unpack(*arguments: object) -> tuple[object, ...]:
-    options = _Format(text(arguments, 0))
+def _unpack(pace: Pace, *arguments: object) -> tuple[object, ...]:
+    options = _Format(text(arguments, 0), pace)
     data = text(arguments, 1)
     position = optional_integer(arguments, 2, 1) & _SIZE_MAX
     if position == 0:
@@ -166,6 +175,8 @@ def _unpack(*arguments: object) -> tuple[object, ...]:
         size = options.size(option)
         position += options.padding(position, option, size)
         _check_room(data, position, size)
+        if len(arguments) + len(found) + 2 > STACK_MAX:
+            raise ScriptError(b"stack overflow (too many results)")
         if option in _INTEGERS:
             found.append(_read_integer(data[position : position + size], option, options.order))
         elif option in b"fd":
@@ -214,8 +225,8 @@ def _read_integer(data: bytes, option: int, order: str) -> float:
     return float(bits - 2**64 if bits >= 2**63 else bits)
 
 
-def _size(*arguments: object) -> int:
-    options = _Format(text(arguments, 0))
+def _size(pace: Pace, *arguments: object) -> int:
+    options = _Format(text(arguments, 0), pace)
     position = 0
     option = options.next()
     while option >= 0:
@@ -232,8 +243,10 @@ def _size(*arguments: object) -> int:
     return position
 
 
-FUNCTIONS: Final[dict[str, Callable[..., object]]] = {
-    "struct.pack": _pack,
-    "struct.unpack": _unpack,
-    "struct.size": _size,
-}
+def functions(pace: Pace) -> dict[str, Callable[..., object]]:
+    """Return the functions for scripts, by name."""
+    return {
+        "struct.pack": partial(_pack, pace),
+        "struct.unpack": partial(_unpack, pace),
+        "struct.size": partial(_size, pace),
+    }

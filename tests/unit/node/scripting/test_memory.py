@@ -44,6 +44,7 @@ def node():
         "return #cmsgpack.unpack('\\221\\0\\16\\0\\0' .. ('\\144'):rep(2^20))",
         "for i = 1, 10 do t[i] = s end return #cjson.encode(t)",
         "for i = 1, 200 do t[i] = s end return t",
+        "s = s:rep(7) local a = s:sub(1e6) redis.error_reply(s) return #(s .. s .. a)",
         "coroutine.wrap(function() return s:rep(200) end)()",
         "pcall(redis.call, 'nosuch') return #(s" + " .. s" * 50 + ")",
         "for i = 1, 1e5 do pcall(function() t[i] = i .. s end) pcall(redis.sha1hex, i) end",

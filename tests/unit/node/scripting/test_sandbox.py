@@ -375,6 +375,51 @@ def test_the_hook_runs_more_often_while_instructions_take_long(step_ms: int, cou
 
 
 @pytest.mark.parametrize(
+    "script",
+    [
+        b"for i = 1, 100 do redis.call('KEYS', '*') end",
+        b"coroutine.wrap(function() for i = 1, 100 do pcall(redis.call, 'KEYS', '*') end end)() error('x')",
+        b"string.gsub(('x'):rep(100), '.', redis.call)",
+        b"redis.call('KEYS', '*') redis.sha1hex('')",
+    ],
+)
+def test_a_kill_arrives_after_one_slow_command(script: bytes) -> None:
+    class SlowGateway(Gateway):
+        calls = 0
+
+        def call(self, arguments: list[bytes]) -> bytes:
+            self.calls += 1
+            return b":1\r\n"
+
+        def running_ms(self) -> int:
+            return self.calls * 100
+
+        def interrupt(self) -> bytes:
+            return b"ERR killed" if self.calls else b""
+
+    gateway = SlowGateway()
+    machine = LuaState(gateway)
+    assert (machine.run(machine.compile(script), 0, []).text, gateway.calls) == (b"ERR killed", 1)
+
+
+@pytest.mark.parametrize("function", [b"size", b"pack", b"unpack"])
+def test_a_kill_ends_a_long_format_of_struct(function: bytes) -> None:
+    class SlowGateway(Gateway):
+        looks = 0
+
+        def running_ms(self) -> int:
+            self.looks += 1
+            return self.looks * 10
+
+        def interrupt(self) -> bytes:
+            return b"ERR killed"
+
+    machine = LuaState(SlowGateway())
+    script = machine.compile(b"return struct.%s(ARGV[1], '')" % function)
+    assert machine.run(script, 0, [b" " * 100_000]).text == b"ERR killed"
+
+
+@pytest.mark.parametrize(
     ("decode", "data"),
     [
         (b"cjson.decode", b"[" + b"1," * 50_000 + b"1]"),
