@@ -92,8 +92,9 @@ do
   function base.collectgarbage(...)
     local result = collectgarbage(...)
     local option = match((...) or '', '^%Z*')
-    if option == 'stop' then collectgarbage('restart') end
     if shown[option] then result, shown[option] = shown[option], collectgarbage(option, result) end
+    -- A cycle may have ended meanwhile, and have planned the next with the script's setting.
+    if shown[option] or option == 'stop' then collectgarbage('restart') end
     return result
   end
 end
