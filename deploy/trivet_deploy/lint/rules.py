@@ -40,6 +40,8 @@ _GLOB: Final = re.compile(rb"[*?[\\]")
 _NO_CLUSTER: Final = re.compile(rb"\A#!.*\bflags=\S*no-cluster|\A#!(?s:.*)\bflags\s*=\s*\{[^}]*no-cluster")
 _INVALIDATIONS: Final = b"__redis__:invalidate"
 _CALLS_SHOWN: Final = 6
+_PREFIX_ADVICE: Final = f'If you cannot rename them, {_CLIENT} with key_prefix="{{app}}:" puts all keys into one slot.'
+_SHARD_CHANNEL_COMMANDS: Final = (b"spublish", b"ssubscribe", b"sunsubscribe")
 
 
 class Client(enum.IntEnum):
@@ -118,11 +120,18 @@ def _tag_advice(keys: Sequence[bytes]) -> str:
     return f"Give the keys one hash tag, as in {' and '.join(tagged)}{price}."
 
 
+def _can_be_prefixed(request: Request) -> bool:
+    """A client prefixes neither channels nor the keys that a script builds."""
+    has_channel = any(call.name in _SHARD_CHANNEL_COMMANDS for call in request.all_calls)
+    return not has_channel and all(key in script.keys for script, call in request.inner for key in call.keys)
+
+
 def _whole(request: Request, advice: str = "", handled_by: Client | None = None) -> Case:
     """Return a case for all keys of a request. The examples begin with two keys that do not belong together."""
     first = request.keys[0]
     other = next(key for key in request.keys if hashed_part(key) != hashed_part(first))
-    remedy = f"{_tag_advice([first, other, *request.keys])} {advice}".strip()
+    prefix_advice = _PREFIX_ADVICE if handled_by is not Client.CLASSES and _can_be_prefixed(request) else ""
+    remedy = " ".join(filter(None, [_tag_advice([first, other, *request.keys]), prefix_advice, advice]))
     if not request.is_transaction:
         return Case(request.calls[0].title, request.keys, request.calls[0].example, remedy, handled_by)
     calls = list(request.calls)
@@ -167,14 +176,24 @@ def _undeclared_key(request: Request) -> Iterator[Case]:
             remedy = "Pass the script's keys in KEYS, and give them one hash tag."
             if request.keys:
                 remedy = _tag_advice([request.keys[0], *keys])
+            remedy += " The option key_prefix cannot prefix a key that a script builds."
             yield Case(script.title, keys, f"{script.example} runs {call.example}", remedy)
 
 
 def _built_key(request: Request) -> Iterator[Case]:
     # The keys in other slots belong to the rule undeclared-key.
-    remedy = "Pass each key in KEYS. A client adds its prefix of keys only to those, and a cluster checks only those."
+    remedy = "Pass each key in KEYS. A cluster checks only those, and the option key_prefix cannot prefix others."
     for script, call in request.inner:
         if keys := [key for key in call.keys if key not in script.keys and key_slot(key) in request.slots]:
+            yield Case(script.title, keys, f"{script.example} runs {call.example}", remedy)
+
+
+def _key_as_value(request: Request) -> Iterator[Case]:
+    remedy = "With the option key_prefix, this value or channel would have the prefix. Pass it in ARGV."
+    for script, call in request.inner:
+        values = {word for index, word in enumerate(call.words) if index and index not in call.key_indices}
+        # What the script also gets in ARGV has probably come from there.
+        if keys := [key for key in script.keys if key in values and script.words[3:].count(key) == 1]:
             yield Case(script.title, keys, f"{script.example} runs {call.example}", remedy)
 
 
@@ -195,7 +214,9 @@ def _other_database(request: Request) -> Iterator[Case]:
             yield Case(call.title, call.keys, call.example, remedy)
         elif call.database:
             # A connection may have chosen its database before MONITOR began.
-            yield Case(f"SELECT {call.database}", call.keys, f"{call.example} in database {call.database}", remedy)
+            example = f"{call.example} in database {call.database}"
+            advice = f"{remedy} {_CLIENT} does that with db_as_prefix=True, or with key_prefix."
+            yield Case(f"SELECT {call.database}", call.keys, example, advice)
 
 
 def _sort_pattern(request: Request) -> Iterator[Case]:
@@ -301,6 +322,7 @@ RULES: Final = (
     Rule("unknown-command", UNCHECKED, "lint does not know which arguments are keys", _unknown_command),
     UNSEEN,
     Rule("built-key", WARNING, "a script uses a key that is not in its KEYS", _built_key, False),
+    Rule("key-as-value", WARNING, "a script uses one of its KEYS as a value or a channel", _key_as_value, False),
     Rule("same-slot-by-chance", WARNING, "the keys share a slot, but no hash tag", _same_slot_by_chance),
     HOT_TAG,
 )

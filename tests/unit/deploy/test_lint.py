@@ -1,6 +1,7 @@
 """The linter on lines of MONITOR. tests/interop/test_lint_judged.py compares its verdicts with a real cluster."""
 
 import json
+import re
 import shlex
 
 import pytest
@@ -98,7 +99,8 @@ def test_a_finding_is_a_group_without_values():
     ],
 )
 def test_the_remedy_names_the_client_only_if_that_helps(story, names_client):
-    assert ("trivet_client.redis_py.Redis" in lint(story).findings[0].remedy) == names_client
+    without_prefix_advice = re.sub(r"If you cannot rename.*?one slot", "", lint(story).findings[0].remedy)
+    assert ("trivet_client.redis_py.Redis" in without_prefix_advice) == names_client
 
 
 @pytest.mark.parametrize(("story", "is_one_shard"), [("MGET post:1:a post:2:a", True), ("MGET post:1:a user:1", False)])

@@ -50,7 +50,25 @@ def test_lint_accepts_only_what_the_client_handles(story, first_client):
         ("FCALL f 1 {q}:jobs {q}:done; lua RENAME {q}:jobs {q}:done", ["built-key"]),
         ("EVAL s 1 {q}:jobs; lua GET other", ["undeclared-key"]),
         ("EVAL s 0; lua GET {q}:jobs", ["undeclared-key"]),
+        ("EVAL s 2 {q}:jobs {q}:news; lua PUBLISH {q}:news 1", ["key-as-value", "publish-count"]),
+        ("EVAL s 2 {q}:jobs {q}:all; lua SADD {q}:all {q}:jobs", ["key-as-value"]),
+        ("EVAL s 2 {q}:jobs {q}:all {q}:jobs; lua SADD {q}:all {q}:jobs", []),
     ],
 )
 def test_a_script_that_builds_its_keys(story, rules, client):
-    assert [each.rule for each in lint(story, client).findings] == rules
+    findings = lint(story, client).findings
+    assert sorted(each.rule for each in findings) == rules
+    assert all("key_prefix" in each.remedy for each in findings if each.rule != "publish-count")
+
+
+@pytest.mark.parametrize(
+    ("story", "helps"),
+    [
+        *((each, True) for each in ("RENAME a b", "MSET a 1 b 1", "WATCH a; MULTI; GET b; EXEC")),
+        ("EVAL s 2 a b; lua GET a", True),
+        *((each, False) for each in ("MGET a b", "SSUBSCRIBE a b", "EVAL s 2 a b; lua GET {a}:built")),
+    ],
+)
+def test_the_remedy_names_a_prefix_only_if_that_helps(story, helps):
+    (finding,) = [each for each in lint(story, Client.ANY).findings if each.rule.startswith("cross-slot")]
+    assert ('key_prefix="{app}:"' in finding.remedy) == helps
