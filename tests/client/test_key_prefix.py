@@ -240,10 +240,12 @@ def test_notifications_are_those_of_the_prefix(connect, trivet_server, db_as_pre
     assert messages(key_prefix="[p]:", db_as_prefix=db_as_prefix) == expected
 
 
-def test_notifications_about_fields():
+def test_commands_and_notifications_that_only_a_newer_server_has():
     with steady_cluster("redis", str(newer_server("redis-8"))) as running:
         plain, r = (redis_py.Redis(HOST, running.ports[0], key_prefix=prefix) for prefix in ("", "p|:"))
-        with plain, r, r.pubsub(ignore_subscribe_messages=False) as pubsub:
+        with plain, r, r.pubsub() as pubsub:
+            r.execute_command("ARSET", "array", 0, "x")
+            assert (r.execute_command("ARGET", "array", 0), plain.keys()) == (b"x", [b"p|:array"])
             plain.config_set("notify-keyspace-events", "hSTIV")
             expected = {
                 b"__subkeyspace@0__:{a}": b"hset|1:f",

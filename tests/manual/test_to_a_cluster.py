@@ -106,3 +106,9 @@ def test_django_redis_ignores_a_shard_that_stays_down(tmp_path):
         assert shell.run(use) == "miss\n"
         settings.write_text(settings.read_text().replace('"IGNORE_EXCEPTIONS": True', '"IGNORE_EXCEPTIONS": False'))
         assert "ClusterUnavailable" in shell.run(use, check=False)
+
+
+def test_a_prefix_puts_the_keys_into_one_slot(trivet_cluster):
+    (example,) = examples("docs/to-a-cluster.md", "python", "Put a prefix before all keys")
+    subprocess.run([sys.executable, "-c", with_ports(example, {7000: trivet_cluster.nodes[0].port})], check=True)
+    assert call(trivet_cluster.primary_of("jobs").port, "KEYS", "*") == [b"{jobs}:done"]

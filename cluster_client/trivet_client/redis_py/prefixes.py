@@ -20,6 +20,7 @@ from trivet_client.errors import ServerError
 from trivet_client.redis_py.plans import Plan, Steps, Words, plan_commands, refused
 from trivet_client.routes import matches_events, name_and_route
 from trivet_client.slots import key_slot
+from trivet_wire.command_facts import SCRIPTS
 from trivet_wire.glob import glob_match, literal_prefix
 from trivet_wire.reply_reader import Reply
 
@@ -33,7 +34,6 @@ FROM_KEYS: Final[dict[bytes, Callable[[list[bytes]], Reply]]] = {
 # A server would apply these to the keys of all prefixes. So the client scans for its own.
 OVER_ALL_KEYS: Final = frozenset({*FLUSHES, *FROM_KEYS})
 
-_SCRIPTS: Final = frozenset({b"EVAL", b"EVALSHA", b"EVAL_RO", b"EVALSHA_RO", b"FCALL", b"FCALL_RO"})
 _POPS: Final = frozenset({b"BLPOP", b"BRPOP", b"BZPOPMIN", b"BZPOPMAX", b"LMPOP", b"BLMPOP", b"ZMPOP", b"BZMPOP"})
 _STREAM_READS: Final = frozenset({b"XREAD", b"XREADGROUP"})
 # These reach all keys, or name keys where their key specifications show none. So do all commands of search indexes.
@@ -166,7 +166,7 @@ class KeyPrefix:
         return Plan(plan.calls, lambda replies: self._reply(name, keys, plan.join(replies)))
 
     def _reply(self, name: bytes, keys: Words, reply: Reply) -> Reply:
-        if name in _SCRIPTS:
+        if name.lower() in SCRIPTS:
             return self._script_reply(reply, frozenset(keys))
         if name in FROM_KEYS:
             return FROM_KEYS[name](self.removed(reply))
