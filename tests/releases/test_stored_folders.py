@@ -1,124 +1,189 @@
-"""This checkout opens the folders that a release has written, with all their data."""
+"""This checkout opens the stored data folder of each release, with all its content. folders.py describes them."""
 
+import json
+import os
+import re
 import shlex
+from pathlib import Path
 
 import pytest
 
-from tests.releases.servers import TIMEOUT_S, running, server_of, upgrade
-from tests.releases.versions import CHECKOUT, RELEASES, cases, install
+from tests.releases import folders
+from tests.releases.folders import container_in, content, has, node_in, unpack
+from tests.releases.servers import TIMEOUT_S, running, server_of
+from tests.releases.versions import CHECKOUT, RELEASES
+from tests.releases.write_folder import fill
+from tests.support.commands import run_trivet
 from tests.support.manual import Shell, examples
-from tests.support.processes import call, wait_until
+from tests.support.processes import HOST, call, free_port, wait_until
 from tests.support.servers import info
 from trivet_node.version import TRIVET_VERSION
-from trivet_wire.connection import ErrorReply
+from trivet_wire.process.files import DISK
 from trivet_wire.reply_parsing import info_fields
 
 pytestmark = pytest.mark.long
 
-LATER_MS = 4_000_000_000_000
-LIBRARY = "#!lua name=shop\nredis.register_function('answer', function() return 42 end)"
+# The first release whose folder has a format, a pattern of its file, and a sign of the format in that file.
+FORMATS = [
+    ("0.1", "snapshot/dump.rdb", b"REDIS"),
+    ("0.1", "cluster/cluster.json", b'"version"'),
+    ("0.1", "cluster/*/nodes.conf", b"myself"),
+    ("0.1", "cluster/*/sentinel.conf", b"sentinel myid"),
+    ("0.2", "append-only/*/*.manifest", b"type i"),
+    ("0.2", "append-only/users.acl", b"~c)"),
+    ("0.3", "backup/*.json", b"version"),
+    ("0.3", "cluster/**/*.in-sync", b"{"),
+    ("0.3", "cluster/*/nodes.conf", b"slotLedger"),
+    ("0.7", "append-only/*/*.aof", b"#flush:"),
+    ("0.8", "append-only/*/*.aof", b"#step:"),
+    ("0.9", "container/*/*.conf", b"# From outside at the last start"),
+    ("0.9", "container/node/saved-users.acl", b"user ada"),
+    ("0.10", "append-only/users.acl", b'"~c)"'),
+]
 
 
-def fill(port, tag):
-    """Write small and large values of all types. Return the commands that read them."""
-    writes = [("FUNCTION", "LOAD", "REPLACE", LIBRARY)]
-    reads = [("FCALL", "answer", 0), ("DBSIZE",)]
-    for size in (4, 1200):
-        words = [b"\xff%d" % number for number in range(size)]
-        text, items, members, numbers, fields, scores, events = (f"{tag}:{size}:{number}" for number in range(7))
-        writes += [
-            ("SET", text, b"".join(words), "PXAT", LATER_MS),
-            ("RPUSH", items, *words),
-            ("SADD", members, *words),
-            ("SADD", numbers, *range(size)),
-            ("HSET", fields, *words),
-            ("HPEXPIREAT", fields, LATER_MS, "FIELDS", 1, words[0]),
-            ("ZADD", scores, *[number / 8 for number in range(size)]),
-            ("XADD", events, "*", *words),
-            ("XGROUP", "CREATE", events, "group", 0),
-            ("XREADGROUP", "GROUP", "group", "reader", "STREAMS", events, ">"),
-        ]
-        reads += [
-            ("GET", text),
-            ("PEXPIRETIME", text),
-            ("LRANGE", items, 0, -1),
-            ("SMISMEMBER", members, *words),
-            ("SMISMEMBER", numbers, *range(size)),
-            ("HMGET", fields, *words),
-            ("HPEXPIRETIME", fields, "FIELDS", 2, words[0], words[2]),
-            ("ZRANGE", scores, 0, -1, "WITHSCORES"),
-            ("XRANGE", events, "-", "+"),
-            ("XPENDING", events, "group"),
-        ]
-    replies(port, writes)
-    return reads
+def since(first):
+    return pytest.mark.parametrize("name", [name for name in folders.NAMES if has(name, first)])
 
 
-def replies(port, commands):
-    found = [call(port, *command) for command in commands]
-    assert not [reply for reply in found if isinstance(reply, ErrorReply)]
-    return found
+def test_each_release_has_a_folder():
+    assert [f"0.{minor}" for minor in range(1, 11)] == folders.NAMES[:10]
+    assert RELEASES[-1] == folders.NAMES[-1]
 
 
-def test_a_snapshot_and_a_rewritten_configuration(release, tmp_path):
-    with running(server_of(release, "node", tmp_path)) as (node,):
-        reads = [*fill(node.port, "saved"), ("CONFIG", "GET", "masterauth")]
-        replies(node.port, [("CONFIG", "SET", "masterauth", 'a "b" é'), ("CONFIG", "REWRITE")])
-        before = replies(node.port, reads)
-        upgrade(node)
-        assert replies(node.port, reads) == before
+@since("0.1")
+def test_a_folder_has_the_formats_of_its_release_and_no_path_of_a_real_machine(name, tmp_path):
+    unpack(name, tmp_path)
+    for first, pattern, sign in FORMATS:
+        assert any(sign in path.read_bytes() for path in tmp_path.glob(pattern)) or not has(name, first), pattern
+    for path in filter(Path.is_file, tmp_path.rglob("*")):
+        paths = re.findall(rb"[ \"](/[a-z]{2,}/[\w./-]+)", path.read_bytes())
+        assert [each for each in paths if not each.startswith(bytes(folders.ORIGIN))] == [], path
 
 
-# Release 0.1 has neither.
-@pytest.mark.parametrize("name", cases(RELEASES[1:]))
+def with_ports(text, first_port):
+    """Replace the ports for clients, and those of the bus."""
+    return re.sub(r"\b[23]17[01]\d\b", lambda port: str(int(port[0]) - folders.FIRST_PORT + first_port), text)
+
+
+def relocate(directory, first_port=folders.FIRST_PORT):
+    """Make the files look as if they had been written in this directory, with other ports, before the last boot."""
+    for path in directory.glob("cluster/*-*"):
+        path.rename(path.with_name(with_ports(path.name, first_port)))
+    for path in filter(Path.is_file, directory.rglob("*")):
+        if path.suffix in (".conf", ".json", ".in-sync"):
+            times, text = path.stat(), path.read_text().replace(str(folders.ORIGIN), str(directory))
+            if path.suffix == ".in-sync":
+                # A node would take another directory than its own for a restored copy, and leave the in-sync set.
+                own = {"files_id": DISK.directory_id(path.with_name("appendonlydir")), "boot_id": "earlier"}
+                text = json.dumps(json.loads(text) | own)
+            path.write_text(with_ports(text, first_port))
+            # A start compares the times of some files.
+            os.utime(path, ns=(times.st_atime_ns, times.st_mtime_ns))
+
+
+def open_twice(server, expected):
+    """The second start reads what this checkout has made of the files."""
+    with running(server):
+        assert content(server.port, expected) == expected
+        assert server.stop() == 0
+        server.start()
+        assert content(server.port, expected) == expected
+
+
+@since("0.1")
+def test_a_snapshot_and_a_rewritten_configuration(name, tmp_path):
+    expected = unpack(name, tmp_path)
+    relocate(tmp_path)
+    open_twice(node_in(CHECKOUT, tmp_path / "snapshot"), expected["snapshot"])
+
+
+@since("0.2")
 def test_an_append_only_file_and_users(name, tmp_path):
-    node = server_of(install(name), "node", tmp_path, "appendonly yes", "appendfsync always", "aclfile users.acl")
-    (node.directory / "users.acl").touch()
-    with running(node):
-        reads = fill(node.port, "base")
-        replies(node.port, [("BGREWRITEAOF",), ("ACL", "SETUSER", "ada", "on", ">x", "~a:*", "+get"), ("ACL", "SAVE")])
-        wait_until(lambda: info(node, "persistence")["aof_rewrite_in_progress"] == "0", TIMEOUT_S, "the rewrite ends")
-        reads += [*fill(node.port, "appended"), ("ACL", "LIST")]
-        before = replies(node.port, reads)
-        node.kill()
-        upgrade(node)
-        assert replies(node.port, reads) == before
+    expected = unpack(name, tmp_path)
+    open_twice(node_in(CHECKOUT, tmp_path / "append-only"), expected["append-only"])
+
+
+def restored(tmp_path, expected, *arguments):
+    with running(server_of(CHECKOUT, "node", tmp_path)) as (node,):
+        done = run_trivet("restore", *arguments, f"{HOST}:{node.port}")
+        assert done.returncode == 0, done.stdout + done.stderr
+        return content(node.port, expected)
+
+
+@since("0.7")
+def test_the_history_gives_the_data_from_before_a_flush(name, tmp_path):
+    expected = unpack(name, tmp_path)
+    until = ("--until", f"{expected['history-until-ms'] / 1000:.3f}")
+    assert restored(tmp_path, expected["history"], *until, tmp_path / "append-only") == expected["history"]
+
+
+@since("0.3")
+def test_a_backup(name, tmp_path):
+    shards = unpack(name, tmp_path)["backup"]
+    expected = shards[0] | shards[1] | {"DBSIZE": str(sum(int(shard["DBSIZE"]) for shard in shards))}
+    assert restored(tmp_path, expected, tmp_path / "backup") == expected
+
+
+@since("0.9")
+def test_the_volumes_of_containers(name, tmp_path):
+    expected = unpack(name, tmp_path)
+    # The sentinel's primary is on a free port.
+    relocate(tmp_path, free_port())
+    open_twice(container_in(CHECKOUT, tmp_path / "container" / "sentinel"), expected["container-sentinel"])
+    # The saved copy of a variable goes with that variable, while the result of CONFIG SET stays.
+    wanted = expected["container"] | {"CONFIG GET maxclients": "[b'maxclients', b'10000']"}
+    open_twice(container_in(CHECKOUT, tmp_path / "container" / "node"), wanted)
+
+
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(name, marks=[] if name in ("0.1", RELEASES[-1]) else pytest.mark.release) for name in folders.NAMES],
+)
+def test_the_directory_of_trivet_up(name, tmp_path):
+    expected = unpack(name, tmp_path)
+    with Shell(tmp_path) as shell:
+        relocate(tmp_path, shell.first_port)
+        ports = range(shell.first_port, shell.first_port + 2 * folders.PRIMARIES)
+        sentinel_port = shell.first_port + folders.SENTINEL_OFFSET
+        shell.run(f"trivet up --detach --dir cluster --port 7000 --sentinel-port {7000 + folders.SENTINEL_OFFSET}")
+        assert [call(port, "CLUSTER", "MYID").decode() for port in ports] == expected["node-ids"]
+        primaries = [port for port in ports if call(port, "ROLE")[0] == b"master"]
+        found = [content(port, shard) for port in primaries for shard in expected["cluster"]]
+        assert [found.count(shard) for shard in expected["cluster"]] == [1, 1], found
+        assert content(sentinel_port, expected["sentinel"]) == expected["sentinel"]
+        assert len(call(sentinel_port, "SENTINEL", "MASTERS")) == folders.PRIMARIES
+        if has(name, "0.3"):
+            assert [info_fields(call(port, "INFO"))["replication_mode"] for port in primaries] == ["sync", "sync"]
+
+
+def test_trivet_up_upgrades_the_running_cluster_of_the_last_release(release, tmp_path):
+    [upgrade_commands] = examples("docs/operation.md", "sh", "Upgrade")
+    with Shell(tmp_path) as shell:
+        old = shlex.join(release.trivet)
+        shell.run(f"{old} up --detach --primaries 1 --replicas 0 --sentinels 1 --port 7000 --sentinel-port 7015")
+        assert call(shell.first_port, "SET", "key", "old") == b"OK"
+        # People install the new version while the old one runs.
+        assert "7000" in shell.run("trivet status")
+        shell.run(upgrade_commands)
+        assert call(shell.first_port, "GET", "key") == b"old"
+        for port in (shell.first_port, shell.first_port + 15):
+            assert info_fields(call(port, "INFO", "server"))["trivet_version"] == TRIVET_VERSION
 
 
 @pytest.mark.release
-@pytest.mark.parametrize(("name", "generations"), [("0.6", "1"), (RELEASES[-1], "2")])
-def test_a_release_starts_with_a_history(tmp_path, name, generations):
-    """Release 0.6 lacks the setting, and leaves the history alone. Later ones continue it."""
-    node = server_of(CHECKOUT, "node", tmp_path, "appendonly yes")
-    new = node.command = [*node.command, "--aof-history-seconds", "3600"]
-    old = [*install(name).trivet, *(new[-4:-2] if name == "0.6" else new[-4:])]
+def test_the_last_release_continues_a_history(release, tmp_path):
+    node = server_of(CHECKOUT, "node", tmp_path, "appendonly yes", "aof-history-seconds 3600")
+    new, old = node.command, [*release.trivet, *node.command[-2:]]
     reads = []
     with running(node):
         for tag, command in (("new", old), ("old", new)):
             node.call("BGREWRITEAOF")
             wait_until(lambda: info(node, "persistence")["aof_rewrite_in_progress"] == "0", TIMEOUT_S, "the rewrite")
-            node.call("FUNCTION", "FLUSH")
             reads += fill(node.port, tag)
-            before = replies(node.port, reads)
+            before = content(node.port, reads)
             node.stop()
             node.command = command
             node.start()
-            assert replies(node.port, reads) == before
-        assert info(node, "persistence")["aof_history_generations"] == generations
-
-
-def test_the_folder_of_trivet_up(release, tmp_path):
-    [upgrade_commands] = examples("docs/operation.md", "sh", "Upgrade")
-    with Shell(tmp_path) as shell:
-        old = shlex.join(release.trivet)
-        port, sentinel_port = shell.first_port, shell.first_port + 15
-        shell.run(f"{old} up --detach --primaries 3 --replicas 0 --sentinels 1 --port 7000 --sentinel-port 7015")
-        reads = {port + index: fill(port + index, tag) for index, tag in enumerate(("{b}", "{c}", "{a}"))}
-        before = {each: replies(each, [*reads[each], ("CLUSTER", "MYID")]) for each in reads}
-        # People install the new version while the old one runs.
-        assert "7000" in shell.run("trivet status")
-        shell.run(upgrade_commands)
-        assert {each: replies(each, [*reads[each], ("CLUSTER", "MYID")]) for each in reads} == before
-        assert len(call(sentinel_port, "SENTINEL", "MASTERS")) == 3
-        for each in (*reads, sentinel_port):
-            assert info_fields(call(each, "INFO", "server"))["trivet_version"] == TRIVET_VERSION
+            assert content(node.port, reads) == before
+        assert info(node, "persistence")["aof_history_generations"] == "2"

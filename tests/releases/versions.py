@@ -64,19 +64,23 @@ def cases(names: tuple[str, ...] = RELEASES) -> list:
     return [pytest.param(name, marks=[] if name == RELEASES[-1] else [pytest.mark.release]) for name in names]
 
 
-@functools.cache
 def install(name: str) -> Version:
-    """Return a release. Skip the test if the history lacks it; in CI, fail instead."""
-    root = _INSTALLED / name
+    return install_commit(COMMITS[name])
+
+
+@functools.cache
+def install_commit(commit: str) -> Version:
+    """Return the version of a commit. Skip the test if the history lacks it; in CI, fail instead."""
+    root = _INSTALLED / commit
     if root.exists():
         return Version(root)
     require("git")
     try:
         archive = subprocess.check_output(
-            ["git", "-c", f"safe.directory={ROOT}", "archive", COMMITS[name], "pyproject.toml", *_SOURCES], cwd=ROOT
+            ["git", "-c", f"safe.directory={ROOT}", "archive", commit, "pyproject.toml", *_SOURCES], cwd=ROOT
         )
     except (OSError, subprocess.CalledProcessError):
-        give_up(f"release {name} is not in the git history; `git fetch --unshallow` gets it")
+        give_up(f"commit {commit} is not in the git history; `git fetch --unshallow` gets it")
     _INSTALLED.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=_INSTALLED) as unpacked:
         subprocess.run(["tar", "-x", "-C", unpacked], input=archive, check=True)
