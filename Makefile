@@ -18,7 +18,7 @@ help:
 	@echo "make drills    break Trivet and Redis in all ways, and write the results to docs/drill-results.md"
 	@echo "make test      run the quick tests, in about four minutes; AREA=proxy runs those of an area"
 	@echo "make test-all  also run lint and the long, compiled and container tests; RESUME=1 continues a run"
-	@echo "make test-release  also run the variants: Kubernetes, older releases, installers"
+	@echo "make test-release  also run the variants: Kubernetes, the last release, installers"
 	@echo "make test-nightly  run all tests with all their cases and seeds, for hours"
 	@echo "make wheel     compile Trivet into build/wheels, in up to ten minutes"
 	@echo "make soak      put a compiled node under mixed load for ten minutes, then check it"

@@ -367,26 +367,6 @@ def test_a_rolling_upgrade_loses_no_write(cluster: Clone) -> None:
     assert all("A replica has taken over" in logs[service] for service in primaries)
 
 
-@pytest.mark.release
-def test_an_application_waits_for_form_which_changes_nothing(cluster: Clone) -> None:
-    """The guide of 0.8 had this condition, and `up form`."""
-    [service] = examples("docs/containers.md", "yaml", "Connect an application")
-    service = service.replace("[ready]", "{form: {condition: service_completed_successfully}}")
-    before = sorted(line.split()[0] for line in from_host("-p", "7001", "cluster", "nodes").splitlines())
-    override = cluster.directory / "docker-compose.override.yml"
-    override.write_text(service)
-    try:
-        cluster.compose("up", "-d")
-        assert exit_status(form_container()) == 0
-        cluster.compose("up", "form")
-        wait_until(lambda: from_host("-c", "-p", "7001", "get", "visits") == "1", 60.0, "the application has run")
-    finally:
-        cluster.compose("rm", "--stop", "--force", "--volumes", "application")
-        override.unlink()
-    after = sorted(line.split()[0] for line in from_host("-p", "7001", "cluster", "nodes").splitlines())
-    assert after == before
-
-
 def test_a_primary_whose_volume_was_deleted_returns_as_a_replica(cluster: Clone) -> None:
     [commands] = examples("docs/containers.md", "sh", "Replace a node")
     key = "the key whose primary is emptied"

@@ -7,7 +7,6 @@ import shutil
 import pytest
 from click.testing import CliRunner
 
-from tests.releases.versions import install
 from tests.support.certificates import Certificates
 from tests.support.newer_data import plain_client
 from tests.support.processes import HOST, free_port, start_redis_server, start_server, start_trivet_node, wait_until
@@ -44,8 +43,6 @@ def start(name, directory, *options):
     options = (*AT_ONCE, *options)
     if name in ("trivet", "redis-7.0"):
         return (start_trivet_node if name == "trivet" else start_redis_server)(directory, *options)
-    if name == "trivet-0.7":
-        return start_server([*install("0.7").trivet, "node"], directory, *options)
     program = newer_server(name) if name in NEWER_SERVERS else conda_program(*REPORTED_REDIS)
     return start_server([str(program)], directory, *options)
 
@@ -142,11 +139,7 @@ def case(name, limits):
 @pytest.mark.nightly(but_every=2)
 @pytest.mark.parametrize(
     ("name", "limits"),
-    [
-        case(name, limits)
-        for name in (*NEWER_SERVERS, "redis-7.0", "redis-7.4", "trivet-0.7")
-        for limits in ("default", "packed")
-    ],
+    [case(name, limits) for name in (*NEWER_SERVERS, "redis-7.0", "redis-7.4") for limits in ("default", "packed")],
 )
 def test_each_size_moves_both_ways(name, limits, tmp_path):
     options = ("--enable-debug-command", "yes", *(PACKED if limits == "packed" else ()))

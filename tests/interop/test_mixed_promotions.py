@@ -3,7 +3,7 @@
 import pytest
 
 from tests.releases.servers import TIMEOUT_S, cluster_of, running, server_of, wait_until_follows
-from tests.releases.versions import CHECKOUT, cases, install
+from tests.releases.versions import CHECKOUT, RELEASES, install
 from tests.support.processes import HOST, require_redis_server, start_redis_server, start_sentinel, wait_until
 from tests.support.servers import info
 from trivet_wire.reply_parsing import as_dict
@@ -30,12 +30,11 @@ def wait_for_replica(sentinel):
     wait_until(knows_it, TIMEOUT_S, "the sentinel knows the replica")
 
 
-@pytest.mark.nightly(but_every=5)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("old_part", ["nodes", "sentinel"])
-@pytest.mark.parametrize("name", cases())
-def test_a_shard_fails_over(name, old_part, tmp_path):
-    of_nodes, of_sentinel = (install(name), CHECKOUT) if old_part == "nodes" else (CHECKOUT, install(name))
+def test_a_shard_fails_over(old_part, tmp_path):
+    release = install(RELEASES[-1])
+    of_nodes, of_sentinel = (release, CHECKOUT) if old_part == "nodes" else (CHECKOUT, release)
     with cluster_of(of_nodes, tmp_path, 1, 1, "cluster-replica-no-failover yes") as nodes:
         primary, replica = nodes
         wait_until_follows(replica, primary)

@@ -2,13 +2,11 @@
 
 import contextlib
 import json
-import shlex
 import shutil
 
 import pytest
 
 from tests.operation.site import Site
-from tests.releases.versions import RELEASES, install
 from tests.support.manual import Shell, examples
 from tests.support.processes import call
 
@@ -105,16 +103,3 @@ def test_options_do_not_undo_a_rewritten_password_or_protection(site):
         (site.folder / node.name / "redis.conf").touch()
     site.up()
     assert values(site, "requirepass") == {"old"}
-
-
-# Release 0.1 has no --set.
-@pytest.mark.release
-@pytest.mark.parametrize("name", RELEASES[1:])
-def test_the_directory_of_a_release_keeps_its_settings(name, tmp_path):
-    with Shell(tmp_path) as shell:
-        old = shlex.join(install(name).trivet)
-        shell.run(f"{old} up --detach --port 7000 --primaries 1 --replicas 0 --sentinels 0 --set appendfsync=always")
-        assert call(shell.first_port, "SET", "key", "old") == b"OK"
-        shell.run("trivet down; trivet up --detach --port 7000 --set maxclients=500")
-        assert call(shell.first_port, "GET", "key") == b"old"
-        assert call(shell.first_port, "CONFIG", "GET", "appendfsync")[1] == b"always"

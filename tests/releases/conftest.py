@@ -1,9 +1,9 @@
 import pytest
 
-from tests.releases.versions import Version, cases, install
+from tests.releases.versions import RELEASES, Version, install
 
 
-@pytest.fixture(params=cases())
-def release(request: pytest.FixtureRequest) -> Version:
-    """Each release in turn."""
-    return install(request.param)
+@pytest.fixture
+def release() -> Version:
+    """The last release."""
+    return install(RELEASES[-1])

@@ -1,4 +1,4 @@
-"""Deployments in which some servers run a release, and others this checkout."""
+"""Deployments in which some servers run the last release, and others this checkout."""
 
 import contextlib
 import itertools
@@ -11,13 +11,12 @@ import pytest
 import redis
 
 from tests.releases.servers import TIMEOUT_S, cluster_of, running, server_of, upgrade, wait_until_follows
-from tests.releases.versions import RELEASES, cases, install
 from tests.support.cluster_processes import is_ok
 from tests.support.commands import run_trivet
 from tests.support.processes import HOST, call, read_replies, wait_until
 from tests.support.receipts import write_in_session
 from tests.support.servers import caught_up, info
-from trivet_wire.reply_parsing import as_dict, info_fields
+from trivet_wire.reply_parsing import as_dict
 
 pytestmark = pytest.mark.long
 
@@ -30,8 +29,6 @@ class Counters:
 
     def __init__(self, port):
         self.values = dict.fromkeys(KEYS, 0)
-        # The ports of the nodes that may answer CLUSTERDOWN. The write has not run then, and is sent again.
-        self.may_be_down = set()
         self._ports = dict.fromkeys(KEYS, port)
         self._ends = threading.Event()
 
@@ -59,12 +56,10 @@ class Counters:
         for key in itertools.cycle(KEYS):
             if self._ends.wait(0.002):
                 return
-            may_be_down = self._ports[key] in self.may_be_down
             reply = call(self._ports[key], "INCR", key)
-            may_be_down |= self._ports[key] in self.may_be_down
             if str(reply).startswith("MOVED"):
                 self._ports[key] = int(str(reply).rpartition(":")[2])
-            elif not (may_be_down and str(reply) == "CLUSTERDOWN The cluster is down"):
+            else:
                 assert reply == self.values[key] + 1
                 self.values[key] = reply
 
@@ -74,9 +69,9 @@ def wait_until_may_fail_over(replica):
     wait_until(lambda: is_ok(replica), TIMEOUT_S, "the replica has heard the voters")
 
 
-def fail_over(replica, primary, *options):
+def fail_over(replica, primary):
     wait_until_may_fail_over(replica)
-    assert replica.call("CLUSTER", "FAILOVER", *options) == b"OK"
+    assert replica.call("CLUSTER", "FAILOVER") == b"OK"
     wait_until_follows(primary, replica)
 
 
@@ -91,16 +86,12 @@ def wait_until_sentinels_know(sentinels, shards):
     wait_until(lambda: all(view_of(each) == wanted for each in sentinels), TIMEOUT_S, "the sentinels know all servers")
 
 
-def upgrade_in_order(name, sentinels, shards, hand_over, write):
+def upgrade_in_order(sentinels, shards, hand_over, write):
     """Follow "Upgrade without downtime" of docs/operation.md up to the proxies, and call `write` after each step.
 
-    `name` is the running release. Each of the `shards` is a primary and its replica, and `hand_over` gets the two.
+    Each of the `shards` is a primary and its replica, and `hand_over` gets the two.
     """
-    first, last = (sentinels, ()) if RELEASES.index(name) < RELEASES.index("0.5") else ((), sentinels)
     wait_until_sentinels_know(sentinels, shards)
-    for sentinel in first:
-        upgrade(sentinel)
-        write()
     for primary, replica in shards:
         upgrade(replica)
         wait_until_follows(replica, primary)
@@ -113,40 +104,30 @@ def upgrade_in_order(name, sentinels, shards, hand_over, write):
         upgrade(former)
         wait_until_follows(former, successor)
         write()
-    for sentinel in last:
+    for sentinel in sentinels:
         upgrade(sentinel)
         write()
     wait_until_sentinels_know(sentinels, [shard[::-1] for shard in shards])
 
 
-@pytest.mark.parametrize(
-    ("name", "sentinel_count"),
-    [(RELEASES[-1], 0), *(pytest.param(name, 2, marks=pytest.mark.release) for name in RELEASES)],
-)
-def test_a_cluster_is_upgraded_under_writes(name, sentinel_count, tmp_path):
-    release = install(name)
+@pytest.mark.parametrize("sentinel_count", [0, pytest.param(2, marks=pytest.mark.release)])
+def test_a_cluster_is_upgraded_under_writes(release, sentinel_count, tmp_path):
     with cluster_of(release, tmp_path, 3, 1) as nodes, Counters(nodes[0].port).counting() as counters:
         shards = list(zip(nodes[:3], nodes[3:], strict=True))
 
         def hand_over(primary, replica):
-            # A released node is down for a moment if it reads the new role of a released primary before the claim of
-            # its successor. The two come over different links, so the successor cannot prevent that.
-            counters.may_be_down = {node.port for node in nodes[nodes.index(primary) + 1 : 3]}
             fail_over(replica, primary)
 
         line = f"sentinel monitor-cluster shop {HOST} {nodes[0].port} 2"
         with running(*[server_of(release, "sentinel", tmp_path, line) for _ in range(sentinel_count)]) as sentinels:
-            upgrade_in_order(name, sentinels, shards, hand_over, counters.wait_for_writes)
+            upgrade_in_order(sentinels, shards, hand_over, counters.wait_for_writes)
             fail_over(nodes[0], nodes[3])
             counters.wait_for_writes()
             assert not any("Traceback" in server.log() for server in (*nodes, *sentinels))
 
 
-# Earlier releases have no proxy.
 @pytest.mark.release
-@pytest.mark.parametrize("name", RELEASES[RELEASES.index("0.5") :])
-def test_sentinels_nodes_and_proxies_are_upgraded_under_writes(name, tmp_path):
-    release = install(name)
+def test_sentinels_nodes_and_proxies_are_upgraded_under_writes(release, tmp_path):
     primary = server_of(release, "node", tmp_path, "appendonly yes", "repl-diskless-sync-delay 0")
     replica = server_of(release, "node", tmp_path, "appendonly yes", f"replicaof {HOST} {primary.port}")
     sentinels = [server_of(release, "sentinel", tmp_path, f"sentinel monitor m {HOST} {primary.port} 2") for _ in "abc"]
@@ -166,7 +147,7 @@ def test_sentinels_nodes_and_proxies_are_upgraded_under_writes(name, tmp_path):
     with running(primary, replica), running(*sentinels), running(*proxies):
         counters = Counters(proxies[0].port)
         with counters.counting():
-            upgrade_in_order(name, sentinels, [(primary, replica)], hand_over, counters.wait_for_writes)
+            upgrade_in_order(sentinels, [(primary, replica)], hand_over, counters.wait_for_writes)
             upgrade(proxies[1])
             counters.move_to(proxies[1].port)
             upgrade(proxies[0])
@@ -175,33 +156,23 @@ def test_sentinels_nodes_and_proxies_are_upgraded_under_writes(name, tmp_path):
         assert not any("Traceback" in server.log() for server in (primary, replica, *sentinels, *proxies))
 
 
-@pytest.mark.nightly(but_every=3)
-def test_a_session_outlasts_only_a_primary_whose_release_keeps_receipts(release, tmp_path):
-    # 0.1 has only snapshots, and cannot ask a newer primary to pause.
-    lines, options = ([], ["FORCE"]) if release.root.name == "0.1" else (["appendonly yes"], [])
-    with cluster_of(release, tmp_path, 1, 1, *lines) as (old, new):
+def test_a_session_outlasts_failovers_between_the_releases(release, tmp_path):
+    with cluster_of(release, tmp_path, 1, 1, "appendonly yes") as (old, new):
         upgrade(new)
         wait_until_follows(new, old)
         fail_over(new, old)
         # The release gets a transaction across slots, with a record.
         resume = ("RECEIPTS", "RESUME", write_in_session(new, "b"), 0, 2)
         wait_until(lambda: caught_up(new, old), TIMEOUT_S, "the release has the writes")
-        fail_over(old, new, *options)
+        fail_over(old, new)
         assert [old.call("INCR", key) for key in "ab"] == [2, 2]
         before = old.call(*resume)
         upgrade(old)
         wait_until(lambda: old.call("GET", "a") == b"2", TIMEOUT_S, "the upgraded primary serves")
-        if RELEASES.index(release.root.name) < RELEASES.index("0.5"):
-            assert "unknown command" in str(before)
-            # Its files have the writes without their receipts.
-            assert str(old.call(*resume)).startswith("NOSESSION")
-        else:
-            assert str(before).count(":1\\r\\n") == 2
-            assert old.call(*resume) == before
+        assert str(before).count(":1\\r\\n") == 2
+        assert old.call(*resume) == before
 
 
-@pytest.mark.nightly(but_every=3)
-@pytest.mark.parametrize("release", cases(RELEASES[RELEASES.index("0.5") :]), indirect=True)
 def test_a_promoted_release_has_the_receipt_of_a_large_read(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1, "appendonly yes") as (old, new):
         upgrade(new)
@@ -217,20 +188,16 @@ def test_a_promoted_release_has_the_receipt_of_a_large_read(release, tmp_path):
         assert old.call("RECEIPTS", "RESUME", session, 0, 2)[1][0] == b"$5000\r\n%s\r\n" % (b"x" * 5000)
 
 
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
 def test_the_first_upgraded_primary_serves(release, tmp_path):
-    with cluster_of(release, tmp_path, 3, 0) as (first, second, _):
+    with cluster_of(release, tmp_path, 3, 0) as (first, _, _):
         assert first.call("INCR", "b") == 1
         upgrade(first)
         wait_until(lambda: is_ok(first), TIMEOUT_S, "the old nodes confirm the claim")
         assert first.call("INCR", "b") == 2
-        assert "claim-req" not in second.log()
 
 
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
-@pytest.mark.parametrize("release", cases(RELEASES[RELEASES.index("0.3") :]), indirect=True)
 def test_a_new_replica_takes_over_from_an_old_primary_with_a_password(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1) as (primary, replica):
         upgrade(replica)
@@ -246,24 +213,15 @@ def test_a_new_replica_takes_over_from_an_old_primary_with_a_password(release, t
             client.incr("b")
 
 
-@pytest.mark.nightly(but_every=3)
 def test_an_old_replica_takes_over_from_a_primary_that_returns_without_data(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1, 'save ""') as (primary, replica):
         assert primary.call("INCR", "b") == 1
         wait_until(lambda: caught_up(primary, replica), TIMEOUT_S, "the replica has the write")
-
-        def received():
-            return info_fields(replica.call("CLUSTER", "INFO"))["cluster_stats_messages_received"]
-
-        # A replica of 0.1 counts as synchronized only from its next event on the cluster bus.
-        before = received()
-        wait_until(lambda: received() != before, TIMEOUT_S, "the replica has a heartbeat")
         upgrade(primary)
         wait_until_follows(primary, replica)
         assert replica.call("INCR", "b") == 2
 
 
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
 def test_a_primary_is_upgraded_before_its_replica(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1) as (primary, replica):
@@ -273,11 +231,10 @@ def test_a_primary_is_upgraded_before_its_replica(release, tmp_path):
         assert primary.call("INCR", "b") == 2
         wait_until_follows(replica, primary)
         wait_until(lambda: caught_up(primary, replica), TIMEOUT_S, "the replica has the write")
-        fail_over(replica, primary, "FORCE")
+        fail_over(replica, primary)
         assert replica.call("GET", "b") == b"2"
 
 
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
 def test_a_replaced_primary_learns_that_from_old_nodes_before_it_writes(release, tmp_path):
     with cluster_of(release, tmp_path, 3, 1) as nodes:
@@ -296,7 +253,6 @@ def test_a_replaced_primary_learns_that_from_old_nodes_before_it_writes(release,
         assert wait_until(answer, TIMEOUT_S, "the node knows the owner") == moved
 
 
-@pytest.mark.nightly(but_every=3)
 def test_old_and_new_sentinels_fail_over_together(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1, "cluster-replica-no-failover yes") as (primary, replica):
         lines = (f"sentinel monitor-cluster shop {HOST} {primary.port} 2", "sentinel down-after-milliseconds shop 2000")
@@ -312,7 +268,6 @@ def test_old_and_new_sentinels_fail_over_together(release, tmp_path):
             assert len(sentinels[0].call("SENTINEL", "MASTERS")) == 1
 
 
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
 def test_the_secret_of_the_bus_is_introduced_during_an_upgrade(release, tmp_path):
     def restart_with(node, *lines):
@@ -329,12 +284,9 @@ def test_the_secret_of_the_bus_is_introduced_during_an_upgrade(release, tmp_path
                 counters.wait_for_writes()
 
 
-@pytest.mark.nightly(but_every=3)
 def test_a_slot_moves_key_by_key_between_old_and_new_nodes(release, tmp_path):
     with cluster_of(release, tmp_path, 2, 0) as (new, old):
         assert new.call("SET", "b", "1") == b"OK"
-        if "unknown subcommand" in str(new.call("CLUSTER", "SETSLOT", 3300, "STABLE")):
-            pytest.skip("this release moves no slots")
         upgrade(new)
         wait_until(lambda: is_ok(new) and is_ok(old), TIMEOUT_S, "the old node confirms the claim")
         assert new.call("SET", "b", "2") == b"OK"
@@ -348,7 +300,6 @@ def test_a_slot_moves_key_by_key_between_old_and_new_nodes(release, tmp_path):
             assert target.call("GET", "b") == b"2"
 
 
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
 def test_the_check_accepts_nodes_of_two_versions(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1) as (primary, replica):

@@ -3,9 +3,8 @@
 import pytest
 
 from tests.releases.servers import TIMEOUT_S, cluster_of, upgrade
-from tests.releases.versions import RELEASES, install
 from tests.support.cluster_processes import is_ok
-from tests.support.processes import HOST, wait_until
+from tests.support.processes import wait_until
 
 pytestmark = pytest.mark.long
 
@@ -13,27 +12,9 @@ CREATE = ("FT.CREATE", "books", "SCHEMA", "year", "NUMERIC")
 CURSOR = "FT.AGGREGATE books * SORTBY 1 @year APPLY @year*2 AS n WITHCURSOR COUNT 2"
 
 
-@pytest.mark.nightly(but_every=4)
 @pytest.mark.release
-@pytest.mark.parametrize("name", RELEASES[: RELEASES.index("0.6")])
-def test_search_needs_all_primaries_to_be_upgraded(name, tmp_path):
-    with cluster_of(install(name), tmp_path, 2, 0) as (first, second):
-        upgrade(first)
-        wait_until(lambda: is_ok(first), TIMEOUT_S, "the upgraded node to serve")
-        error = f"ERR Search needs all primaries, but the node at {HOST}:{second.port} runs an older release"
-        assert str(first.call(*CREATE)) == error
-        assert first.call("FT._LIST") == []
-        assert "'search'" not in second.log()
-        upgrade(second)
-        wait_until(lambda: is_ok(first) and is_ok(second), TIMEOUT_S, "both nodes to serve")
-        assert first.call(*CREATE) == b"OK"
-        assert second.call("FT._LIST") == [b"books"]
-
-
-@pytest.mark.release
-@pytest.mark.parametrize("name", RELEASES[RELEASES.index("0.6") :])
-def test_cursors_work_on_each_node_while_one_has_an_earlier_release(name, tmp_path):
-    with cluster_of(install(name), tmp_path, 2, 0) as (first, second):
+def test_cursors_work_on_each_node_while_one_has_the_last_release(release, tmp_path):
+    with cluster_of(release, tmp_path, 2, 0) as (first, second):
         upgrade(first)
         wait_until(lambda: is_ok(first) and is_ok(second), TIMEOUT_S, "both nodes to serve")
         wait_until(lambda: first.call(*CREATE) == b"OK", TIMEOUT_S, "the index")

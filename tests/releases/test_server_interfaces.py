@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from tests.releases.servers import TIMEOUT_S, running, server_of
-from tests.releases.versions import CHECKOUT, RELEASES, cases, install, output_of
+from tests.releases.versions import CHECKOUT
 from tests.support.processes import HOST, free_port, wait_until
 from tests.support.servers import info
 from trivet_wire.reply_parsing import as_dict
@@ -42,19 +42,6 @@ def test_commands_settings_and_info_fields(release, tmp_path, kind, config):
                 assert new.call(*config, "SET", name, value) == b"OK", name
 
 
-@pytest.mark.release
-@pytest.mark.parametrize(("name", "expected"), [("0.1", [0, 0]), ("0.2", [1, 0]), ("0.3", [1, 1])])
-def test_the_signs_of_the_manual_tell_the_releases_apart(name, expected, tmp_path):
-    """The table in docs/releases.md."""
-    release = install(name)
-    commands = re.findall(r"(?m)^  (\w+)", output_of(*release.trivet, "--help"))
-    assert [commands.count("drill"), commands.count("backup")] == expected
-    with running(server_of(release, "node", tmp_path)) as (node,):
-        assert info(node, "server")["trivet_version"] == "0.1.0"
-        has_users = node.call("ACL", "WHOAMI") == b"default"
-        assert [has_users, len(as_dict(node.call("CONFIG", "GET", "replication-mode")))] == expected
-
-
 def get(port, route):
     with contextlib.closing(http.client.HTTPConnection(HOST, port, timeout=TIMEOUT_S)) as connection:
         connection.request("GET", route)
@@ -75,10 +62,7 @@ def served_by(version, node, routes):
             exporter.kill()
 
 
-# Release 0.1 has no HTTP server.
-@pytest.mark.parametrize("name", cases(RELEASES[1:]))
-def test_routes_and_metrics(name, tmp_path):
-    release = install(name)
+def test_routes_and_metrics(release, tmp_path):
     (web,) = release.root.glob("deploy/trivet_deploy/**/monitoring/web.py")
     routes = re.findall(r'case b"(/\S*)"', web.read_text())
     assert "/hotkeys" in routes

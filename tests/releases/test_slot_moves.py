@@ -1,11 +1,10 @@
-"""Large values move with their slot between this checkout and a release, and reach the replicas of both."""
+"""Large values move with their slot between this checkout and the last release, and reach the replicas of both."""
 
 import socket
 
 import pytest
 
 from tests.releases.servers import TIMEOUT_S, cluster_of, upgrade, wait_until_follows
-from tests.releases.versions import install
 from tests.support.processes import HOST, wait_until
 from trivet_deploy.internal.bench.growth.shapes import SHAPES
 from trivet_wire.reply_parsing import as_dict, info_fields
@@ -60,8 +59,8 @@ def move_key_by_key(source, target):
 
 @pytest.mark.release
 @pytest.mark.parametrize("move", [move_atomically, move_key_by_key])
-def test_large_values_move_in_both_directions(move, tmp_path):
-    with cluster_of(install("0.9"), tmp_path, 2, 1, "enable-debug-command local") as (new, old, *replicas):
+def test_large_values_move_in_both_directions(release, move, tmp_path):
+    with cluster_of(release, tmp_path, 2, 1, "enable-debug-command local") as (new, old, *replicas):
         replica_of = {int(info_fields(each.call("INFO"))["master_port"]): each for each in replicas}
         # Each replica has the other version than its primary. This one is down first, so that it cannot take over.
         replica_of[new.port].stop()

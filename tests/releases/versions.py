@@ -1,4 +1,4 @@
-"""The releases, installed from the git history, and this checkout.
+"""The last release, installed from the git history, and this checkout.
 
 A release runs interpreted, with the Python and the dependencies of the tests.
 """
@@ -13,25 +13,13 @@ import tomllib
 from pathlib import Path
 
 import attrs
-import pytest
 
 from tests.support.programs import require
 from tests.support.tools import give_up
 
 ROOT = Path(__file__).resolve().parents[2]
-# All earlier releases, oldest first, each with its commit.
-COMMITS = {
-    "0.1": "8ca9730c",
-    "0.2": "84a7eea3",
-    "0.3": "d166d455",
-    "0.4": "3dde4942",
-    "0.5": "bbe72956",
-    "0.6": "6f954c9d",
-    "0.7": "6fdf364a",
-    "0.8": "4b394ba2",
-    "0.9": "ffc16d86",
-    "0.10": "dbad8629",
-}
+# The last release, from which a running cluster upgrades, with its commit.
+COMMITS = {"0.10": "dbad8629"}
 RELEASES = tuple(COMMITS)
 # git ignores this directory.
 _INSTALLED = ROOT / ".venv-releases"
@@ -57,11 +45,6 @@ class Version:
 
 
 CHECKOUT = Version(ROOT)
-
-
-def cases(names: tuple[str, ...] = RELEASES) -> list:
-    """Return releases as the parameters of a test. Those before the last release get the marker `release`."""
-    return [pytest.param(name, marks=[] if name == RELEASES[-1] else [pytest.mark.release]) for name in names]
 
 
 def install(name: str) -> Version:

@@ -158,7 +158,7 @@ def test_named_make_targets_exist(page):
     assert [target for call in calls for target in call.split() if target not in targets] == []
 
 
-@pytest.mark.parametrize("page", [page for page in PAGES if page.name != "releases.md"], ids=name_of)
+@pytest.mark.parametrize("page", PAGES, ids=name_of)
 def test_no_page_names_a_commit(page):
     assert re.findall(r"\b(?=\d*[a-f])(?=[a-f]*\d)[0-9a-f]{7,12}\b", prose(page)) == []
 

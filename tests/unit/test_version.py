@@ -7,7 +7,7 @@ from packaging.version import Version
 
 from tests.releases.versions import COMMITS
 from tests.support.commands import run_trivet
-from tests.support.manual import PAGES, ROOT
+from tests.support.manual import ROOT
 from tests.support.sentinel_harness import SentinelHarness
 from trivet_node.version import TRIVET_VERSION
 from trivet_proxy.machine.proxy import Proxy
@@ -52,13 +52,3 @@ def test_the_changelog_has_a_section_for_each_release():
 def test_installers_put_the_version_after_each_release():
     versions = [*COMMITS, VERSION]
     assert sorted(set(versions), key=Version) == versions
-
-
-def test_only_one_table_has_the_commits_of_releases():
-    found = [
-        (page.name, line.split("|")[1:3])
-        for page in PAGES
-        for line in page.read_text().splitlines()
-        if any(commit in line for commit in COMMITS.values())
-    ]
-    assert found == [("releases.md", [f" {name} ", f" `{commit}` "]) for name, commit in COMMITS.items()]

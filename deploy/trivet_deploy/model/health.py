@@ -35,6 +35,7 @@ from trivet_deploy.tables import key_text
 from trivet_wire.addresses import Address
 from trivet_wire.slots import SLOT_COUNT
 from trivet_wire.units import US_PER_S
+from trivet_wire.version import release_refusal
 
 OK: Final = "ok"
 WARNING: Final = "warning"
@@ -90,6 +91,12 @@ def server_down(sample: FleetSample) -> Iterator[str]:
             # Starting the server would not help if this tool rejects its certificate.
             detail = f" ({server.error})" if "CERTIFICATE_VERIFY_FAILED" in server.error else ""
             yield f"{kind} {server.address}: {server.problem}{detail}"
+
+
+def old_release(sample: FleetSample) -> Iterator[str]:
+    for kind, server in sample.servers:
+        if refusal := release_refusal(server.info):
+            yield f"{kind} {server.address} {refusal}"
 
 
 def loading(sample: FleetSample) -> Iterator[str]:
@@ -505,7 +512,7 @@ def obstacles(sample: FleetSample, mode: str) -> list[str]:
         if node.refused:
             found.append(f"{node.address} refuses {', '.join(node.refused)}")
         elif mode == SYNC and MODE_SETTING not in node.settings:
-            found.append(f"{node.address} is Redis or a Trivet before 0.3: upgrade or remove it")
+            found.append(f"{node.address} has no synchronous replication: replace it by a node of Trivet")
         elif mode == SYNC and node.settings["appendonly"] != "yes":
             found.append(f"{node.address} needs appendonly yes")
     if mode == SYNC:
@@ -794,6 +801,7 @@ RULES: Final = (
         slow_member,
         "Check the replica's CPU time, disk and network. If it stays slow, replace it by another one.",
     ),
+    Rule("old-release", WARNING, old_release, "Upgrade it before you start a newer server beside it."),
     Rule("lost-voter", WARNING, lost_voter, lost_voter_advice),
     Rule(
         "no-failover",

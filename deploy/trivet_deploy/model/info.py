@@ -1,4 +1,4 @@
-"""What the fields of a server's INFO mean. Redis, Valkey and earlier releases lack some of them."""
+"""What the fields of a server's INFO mean. Redis and Valkey lack some of them."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -146,8 +146,8 @@ def set_aside_notices(address: Address, info: Mapping[str, str]) -> Iterator[str
 
 
 def _names(info: Mapping[str, str]) -> list[str]:
-    """`info` has the fields of INFO replication. Release 0.5 names only its latest file."""
-    return info.get("replaced_files", info.get("replaced_file", "")).split()
+    """`info` has the fields of INFO replication."""
+    return info.get("replaced_files", "").split()
 
 
 def _describe(address: Address, name: str) -> str:
@@ -212,7 +212,7 @@ _DISK_FIELDS: Final = ("sentinel_last_save_status", "disk_trial_status")
 
 
 def has_tried_disk(info: Mapping[str, str]) -> bool:
-    """Redis, Valkey and Trivet 0.6 notice a full disk only when they need it."""
+    """Redis and Valkey notice a full disk only when they need it."""
     return any(field in info for field in _DISK_FIELDS)
 
 
@@ -259,7 +259,7 @@ def primary_of(fields: Mapping[str, str]) -> str:
 
 
 def sentinels_of(fields: Mapping[str, str]) -> dict[str, str]:
-    """Return the status of each sentinel by its address: `ok`, or why it does not answer. A proxy of 0.5 has none."""
+    """Return the status of each sentinel by its address: `ok`, or why it does not answer."""
     entries = [entry_fields(text) for name, text in fields.items() if re.fullmatch(r"sentinel\d+", name)]
     return {entry["address"]: entry["status"] for entry in entries if {"address", "status"} <= entry.keys()}
 

@@ -9,7 +9,7 @@
     epochs.py          when a node may take a new config epoch
     messages.py        messages <-> bytes
     secret.py          the ends of a link prove that they know `cluster-secret`
-    versions.py        which messages a node of another version understands
+    versions.py        which nodes of other releases are admitted, and which messages they understand
     search_transport.py  carries the questions and answers of searches, in chunks
     membership.py      MEET, handshakes, addresses, forgotten nodes
     introductions.py   nodes of one shard meet without a third node

@@ -27,9 +27,6 @@ If it has cut off damage of its files, it knows that it lacks writes, and waits 
 
 A replica that sentinels promote has no votes, and may be cut off from the other nodes. They could then outdate its
 claim, or own a slot whose move it has missed. So it runs no writes until a majority of the voters has answered a PING.
-
-A node that lacks CLAIM-REQ (versions.py) gets two PINGs. If it knows a newer claim, it sends UPDATE between its PONGs.
-So the second PONG counts as CLAIM-ACK; that of a voter only if its gossip shows this node, and not as failed.
 """
 
 from typing import Final
@@ -38,7 +35,6 @@ from trivet_node.cluster import messages, sending, versions
 from trivet_node.cluster.claims import missed_moves, successors
 from trivet_node.cluster.epochs import EpochCause, greatest_epoch, may_take_epoch, observe_epoch, take_epoch
 from trivet_node.cluster.failure import mark_returned
-from trivet_node.cluster.messages import NodeRecord
 from trivet_node.cluster.nodes import FAIL, NEVER, ClusterNode, earliest, same_shard
 from trivet_node.cluster.state import ClusterState, Link
 
@@ -193,10 +189,6 @@ def send_request(state: ClusterState, node: ClusterNode) -> None:
     """Ask a connected node to confirm the claim."""
     if versions.understands(node, messages.CLAIM_REQUEST):
         sending.send_message(state, node.link, messages.CLAIM_REQUEST, [str(state.now_ms).encode()])
-    elif versions.lacks(node, messages.CLAIM_REQUEST):
-        sending.ping(state, node)
-        sending.ping(state, node)
-        state.links[node.link].pings[-1] = state.now_ms
 
 
 def answer_request(state: ClusterState, link: Link, sender: ClusterNode, claimed: int, request: bytes) -> None:
@@ -213,12 +205,6 @@ def answer_request(state: ClusterState, link: Link, sender: ClusterNode, claimed
 def count_answer(sender: ClusterNode, request: bytes) -> None:
     """Record the CLAIM-ACK for a request."""
     sender.claim_confirmed_ms = max(sender.claim_confirmed_ms, int(request))
-
-
-def count_pong(state: ClusterState, sender: ClusterNode, gossip: list[NodeRecord], request_ms: int) -> None:
-    """Record the second PONG of a node that lacks CLAIM-REQ."""
-    if not sender.is_voter() or any(each.id == state.myself.id and each.flags & FAIL == 0 for each in gossip):
-        sender.claim_confirmed_ms = max(sender.claim_confirmed_ms, request_ms)
 
 
 def _is_confirmed(state: ClusterState, silent: list[ClusterNode], valid_from_ms: int) -> bool:

@@ -58,12 +58,12 @@ class Received(Event):
 
 
 @final
-class OlderPrimaryPaused(Event):
-    """The answer to PauseOlderPrimary: the primary's replication stream ends at `offset`."""
+class ReleaseKnown(Event):
+    """The answer to AskRelease. `refusal` says why the node is too old, or is None."""
 
-    def __init__(self, request: bytes, offset: int) -> None:
-        self.request: bytes = request
-        self.offset: int = offset
+    def __init__(self, question: "AskRelease", refusal: str | None) -> None:
+        self.question: AskRelease = question
+        self.refusal: str | None = refusal
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -112,22 +112,16 @@ class Disconnect(Effect):
 
 
 @final
-class PauseOlderPrimary(Effect):
-    """Send CLIENT PAUSE to a primary, and report OlderPrimaryPaused. End the pause when that node is a replica."""
+class AskRelease(Effect):
+    """Read the release of a node from INFO at its address for clients, and report ReleaseKnown.
 
-    def __init__(self, address: Address, request: bytes, duration_ms: int) -> None:
+    Log in only if it `is_member`: a node that has not joined yet could name any address, and must not get the password.
+    """
+
+    def __init__(self, node_id: str, address: Address, is_member: bool) -> None:
+        self.node_id: str = node_id
         self.address: Address = address
-        self.request: bytes = request
-        self.duration_ms: int = duration_ms
-
-
-@final
-class PromoteOlderReplica(Effect):
-    """Send CLUSTER FAILOVER FORCE to a replica, but not later than in `timeout_ms`."""
-
-    def __init__(self, address: Address, timeout_ms: int) -> None:
-        self.address: Address = address
-        self.timeout_ms: int = timeout_ms
+        self.is_member: bool = is_member
 
 
 @final

@@ -18,20 +18,15 @@ restarted with older data than a replica has begins with step 2: it sends MFPAUS
 manual failover" in cluster.c.)
 
 A primary that shuts down, or whose disk has failed, invites a replica to begin with step 1: it sends MFSTART itself.
-Older releases ignore that.
-
-A node that lacks these messages (versions.py) gets commands: CLIENT PAUSE for MFSTART, and CLUSTER FAILOVER FORCE for
-an MFPAUSED without a request. Such a primary has no confirmation, so its pause lasts twice as long as the attempt.
 """
 
 from typing import Final
 
 from trivet_node.cluster import confirmation, election, messages, sending, timeline, versions
-from trivet_node.cluster.effects import PauseOlderPrimary, PauseWrites, PromoteOlderReplica
+from trivet_node.cluster.effects import PauseWrites
 from trivet_node.cluster.messages import Message
 from trivet_node.cluster.nodes import FAIL, NEVER, NO_FAILOVER, PFAIL, ClusterNode, earliest
 from trivet_node.cluster.state import Candidacy, ClusterState, Link, ManualFailover
-from trivet_wire.addresses import Address
 from trivet_wire.host.steps import declare_step
 
 _TIMEOUT_MS: Final = 5000
@@ -57,12 +52,7 @@ def start(state: ClusterState, primary: ClusterNode) -> None:
 def _send_request(state: ClusterState, primary: ClusterNode) -> None:
     manual = state.manual_failover
     manual.repeat_at_ms = state.now_ms + _REPEAT_MS
-    if _is_unlinked(state):
-        return
-    if versions.lacks(primary, messages.MANUAL_START):
-        manual.repeat_at_ms = NEVER
-        state.effects.append(PauseOlderPrimary(Address(primary.host, primary.port), manual.request, 2 * _TIMEOUT_MS))
-    elif versions.understands(primary, messages.MANUAL_START):
+    if not _is_unlinked(state) and versions.understands(primary, messages.MANUAL_START):
         sending.send_message(state, primary.link, messages.MANUAL_START, [manual.request])
 
 
@@ -230,19 +220,8 @@ def report_paused(state: ClusterState) -> None:
 def _send_answer(state: ClusterState) -> None:
     manual = state.manual_failover
     assert manual.has_paused and state.must_hold_writes(), "the offset is final only while writes wait"
-    replica = state.nodes.get(manual.replica_id)
-    if replica is not None and manual.request == _UNREQUESTED and versions.lacks(replica, messages.MANUAL_PAUSED):
-        state.effects.append(PromoteOlderReplica(Address(replica.host, replica.port), _TIMEOUT_MS // 2))
-        return
     parts = [manual.request, b"%d" % state.myself.offset]
     sending.send_message(state, manual.link, messages.MANUAL_PAUSED, parts)
-
-
-def older_primary_paused(state: ClusterState, request: bytes, offset: int) -> None:
-    """Continue as after MFPAUSED."""
-    primary = state.primary_of(state.myself)
-    if primary is not None:
-        _primary_paused(state, primary, request, offset)
 
 
 def _primary_paused(state: ClusterState, sender: ClusterNode, request: bytes, offset: int) -> None:

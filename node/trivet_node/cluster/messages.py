@@ -19,10 +19,10 @@ A message is a RESP array of bulk strings: the kind, the header, and further par
 The header and the records are words `name=value`, separated by spaces. A reader skips unknown names, so that nodes of
 different versions understand each other. Names that start with `x-` are metadata that nodes publish about themselves.
 `kinds` lists the kinds that the sender understands beyond the basic ones (versions.py).
+`recent` says that the sender is newer than release 0.10 (versions.py).
 `search` is a digest of the sender's index definitions, if it has any.
 `stream` is the replication ID of a primary that has paused writes for a manual failover. Release 0.10 omits it.
 `written` is the position of the last write of an idle primary: in its own header, and in reports of its failure.
-Release 0.7 calls it `idle`.
 (Redis Cluster has the same messages in binary form: "Heartbeat packet content".)
 """
 
@@ -120,7 +120,8 @@ class NodeRecord:
         self.migrating: dict[str, int] = {}
         self.importing: dict[str, int] = {}
         self.current_epoch: int = 0
-        self.kinds: list[str] | None = None
+        self.kinds: list[str] = []
+        self.is_recent: bool = False
         self.search_digest: str = ""
         self.stream_id: bytes = b""
         self.metadata: dict[str, str] = {}
@@ -167,7 +168,7 @@ def encode_header(
     `doubt`: how doubtful the sender's claim on its slots is (epochs.py).
     """
     words = _status_words(myself, announced_host, primary, current_epoch)
-    words.append(_ANNOUNCEMENT)
+    words += [_ANNOUNCEMENT, "recent=1"]
     if primary.slots:
         words.append(f"slots={format_slots(primary.slots)}")
     if doubt:
@@ -311,12 +312,12 @@ def decode_record(data: bytes) -> NodeRecord:
             record.search_digest = value
         elif name == "stream":
             record.stream_id = value.encode()
-        elif name in ("written", "idle"):
+        elif name == "written":
             record.idle_at = format_lineage(parse_lineage(value))
         elif name not in ("host", "hostname") and not name.startswith(_METADATA):
             _set_field(record, name, value)
         elif fits_in_address(word):
-            # Older versions announce any text.
+            # Other text would break CLUSTER NODES and nodes.conf.
             _set_address_part(record, name, value)
     if not is_id(record.id):
         raise MessageError(f"{record.id!r} is not the id of a node")
@@ -368,6 +369,8 @@ def _set_number(record: NodeRecord, name: str, value: str) -> None:
         record.offset = _number(value, 2**63 - 1)
     elif name == "synced":
         record.is_synced = _number(value, 1) == 1
+    elif name == "recent":
+        record.is_recent = _number(value, 1) == 1
     elif name == "loading":
         record.is_loading = _number(value, 1) == 1
     elif name == "doubt":

@@ -17,7 +17,14 @@ from trivet_node.cluster import (
 )
 from trivet_node.cluster.claims import collisions, dead_claims, missed_moves, reopened_imports, successors
 from trivet_node.cluster.claims.ownership import accept_claim, anticipate_claim, give_up, newer_owners
-from trivet_node.cluster.effects import DeliverToShardSubscribers, DeliverToSubscribers, Disconnect, Log, Received
+from trivet_node.cluster.effects import (
+    DeliverToShardSubscribers,
+    DeliverToSubscribers,
+    Disconnect,
+    Log,
+    Received,
+    ReleaseKnown,
+)
 from trivet_node.cluster.epochs import NO_DOUBT, observe_epoch
 from trivet_node.cluster.failure import clear_failure, has_just_returned, mark_failed, record_report
 from trivet_node.cluster.membership import (
@@ -45,9 +52,6 @@ _REPLICA_REQUESTS: Final = (messages.AUTH_REQUEST, messages.MANUAL_START)
 
 def link_up(state: ClusterState, number: int) -> None:
     """Send the first message over a link that this node has opened."""
-    if number in state.probes:
-        versions.send_probe(state, number)
-        return
     link = state.links.get(number)
     node = link.node if link is not None else None
     if node is None:
@@ -65,9 +69,7 @@ def link_up(state: ClusterState, number: int) -> None:
 
 def link_down(state: ClusterState, number: int, refused: bool) -> None:
     """Remove a closed link. If this node opened it, schedule a new connection. `refused`: the link was never open."""
-    if number in state.probes:
-        versions.end_probe(state, number, is_answered=False)
-        return
+    versions.forget_link(state, number)
     link = state.links.pop(number, None)
     if link is not None and link.node is not None and link.node.link == number:
         link.node.refuses_connections = refused
@@ -87,20 +89,20 @@ def replace_full_link(state: ClusterState, number: int) -> None:
         connect(state, link.node)
     else:
         del state.links[number]
+        versions.forget_link(state, number)
         state.effects.append(Disconnect(number))
 
 
 def receive(state: ClusterState, event: Received, known_records: dict[bytes, NodeRecord]) -> None:
     """Handle a message. `known_records` is the cache of decode_message()."""
-    if event.link in state.probes:
-        versions.end_probe(state, event.link, is_answered=True)
-        return
     try:
         message = decode_message(event.arguments, known_records, len(state.nodes))
     except MessageError as error:
         state.effects.append(Log("warning", f"Bad message on the cluster bus from {event.peer_host}: {error}"))
         state.effects.append(Disconnect(event.link))
         link_down(state, event.link, refused=False)
+        return
+    if versions.must_wait(state, event, message):
         return
     link = state.links.get(event.link)
     if link is None:
@@ -110,8 +112,7 @@ def receive(state: ClusterState, event: Received, known_records: dict[bytes, Nod
         state.links[event.link] = link
     received = state.message_counts.received
     received[message.kind] = received.get(message.kind, 0) + 1
-    is_answer = message.kind == messages.PONG and len(link.pings) != 0
-    claim_request_ms = link.pings.pop(0) if is_answer else NEVER
+    is_answer = message.kind == messages.PONG and len(link.ping_times_ms) != 0
     ping_ms = link.ping_times_ms.pop(0) if is_answer else NEVER
     if message.kind == state.dropped_kind:
         state.log("warning", f"Dropped a {message.kind} message (DEBUG DROP-CLUSTER-PACKET-FILTER)")
@@ -125,13 +126,23 @@ def receive(state: ClusterState, event: Received, known_records: dict[bytes, Nod
         _handle_heartbeat(state, link, sender, message, event)
         if sender is not None and is_answer:
             sender.answered_ping_ms = ping_ms
-        if sender is not None and claim_request_ms != NEVER:
-            confirmation.count_pong(state, sender, message.records, claim_request_ms)
     elif message.kind == messages.SEARCH:
         search_transport.receive(state, link, sender is not None, message.payload)
     elif sender is not None:
         _update_role_of_requester(state, sender, message)
         _handle_message(state, link, sender, message)
+
+
+def release_known(state: ClusterState, answer: ReleaseKnown, known_records: dict[bytes, NodeRecord]) -> None:
+    """Handle the messages that have waited for the release of their sender, or close their links."""
+    waiting = versions.end_wait(state, answer)
+    if answer.refusal is None:
+        for event in waiting:
+            receive(state, event, known_records)
+        return
+    for number in dict.fromkeys([event.link for event in waiting]):
+        state.effects.append(Disconnect(number))
+        link_down(state, number, refused=False)
 
 
 def _update_role_of_requester(state: ClusterState, sender: ClusterNode, message: Message) -> None:
@@ -187,7 +198,7 @@ def _handle_heartbeat(
             return
         _update_from_header(state, sender, message)
     if message.kind == messages.PING and link.number < 0:
-        link.kinds = record.kinds or []
+        link.kinds = record.kinds
         update_address(state, sender, event.peer_host, record)
     if link.number > 0 and message.kind == messages.PONG:
         sender.pong_received_ms = state.now_ms
@@ -210,7 +221,7 @@ def _handle_heartbeat(
     if link.number == sender.link:
         introductions.meet_if_due(state, sender)
     if sender.kinds is None and link.number == sender.link:
-        versions.learn(state, link, sender, record.kinds)
+        sender.kinds = record.kinds
         if confirmation.is_under_way(state):
             confirmation.send_request(state, sender)
 

@@ -57,7 +57,6 @@ def send(state: ClusterState, link: int, kind: str, data: bytes) -> None:
     """Send an encoded message over a link."""
     state.message_counts.sent[kind] = state.message_counts.sent.get(kind, 0) + 1
     if kind in (messages.PING, messages.MEET) and link in state.links:
-        state.links[link].pings.append(NEVER)
         state.links[link].ping_times_ms.append(state.now_ms)
     state.effects.append(Send(link, data))
 

@@ -17,7 +17,7 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from trivet_node.cluster import timeline
-from trivet_node.cluster.effects import Effect, Log, Reach
+from trivet_node.cluster.effects import Effect, Log, Reach, Received
 from trivet_node.cluster.key_moves import KeyMoves
 from trivet_node.cluster.nodes import MYSELF, NEVER, PRIMARY, REPLICA, ClusterNode, same_shard
 from trivet_node.cluster.options import ClusterOptions
@@ -57,9 +57,7 @@ class Link:
         self.created_unix_ms: int = created_ms + unix_offset_ms
         # Bytes that the socket has not accepted yet. The shell updates it.
         self.unsent_bytes: int = 0
-        # For each unanswered PING or MEET, oldest first: the time of the CLAIM-REQ that it stands for, or NEVER.
-        self.pings: list[int] = []
-        # When each of them was sent.
+        # When each unanswered PING or MEET was sent, oldest first.
         self.ping_times_ms: list[int] = []
         # The chunks of the search message that is arriving, and their size (search_transport.py).
         self.chunks: list[bytes] = []
@@ -89,16 +87,6 @@ class SearchTraffic:
         self.inbox: deque[tuple[int, bytes]] = deque()
         # By the number of the link. None of them is empty.
         self.outboxes: dict[int, Outbox] = {}
-
-
-@final
-class Probe:
-    """A test of what the process behind `link` understands (versions.py)."""
-
-    def __init__(self, link: Link, timeout_at_ms: int) -> None:
-        self.link: Link = link
-        self.timeout_at_ms: int = timeout_at_ms
-        self.is_sent: bool = False
 
 
 @final
@@ -250,8 +238,11 @@ class ClusterState:
         self.data_shard_id: str = ""
         self.standing: Standing = Standing()
         self.links: dict[int, Link] = {}
-        # By the number of the probe's own link.
-        self.probes: dict[int, Probe] = {}
+        # For versions.py: the messages of senders whose release is being asked for, by their ID; the senders that were
+        # asked and are admitted; and when the log may name a refused one again.
+        self.waiting_messages: dict[str, list[Received]] = {}
+        self.admitted_ids: set[str] = set()
+        self.refusal_log_at_ms: int = 0
         self.next_link: int = 1
         # How many links were closed because of too much unsent data.
         self.full_links: int = 0

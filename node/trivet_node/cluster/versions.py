@@ -1,29 +1,24 @@
-"""Finds out which kinds of messages another node understands, so that a cluster can be upgraded node by node.
+"""Which nodes of other releases this node admits, and which kinds of messages they understand.
 
-A node closes a link over which an unknown kind arrives. All versions understand messages.BASIC_KINDS, and a node
-announces its further kinds in its header. Senders of those ask understands() or lacks(). Both are false until the
-answer is known.
+A node closes a link over which an unknown kind arrives. So each node announces in its header the kinds that it
+understands beyond messages.BASIC_KINDS, and a sender of those asks understands().
 
-Two releases announce nothing: 0.1 has only the basic kinds, and 0.2 also has _UNANNOUNCED_KINDS. A probe tells
-them apart. It sends one of these messages and a PING, and either the PONG comes or the link closes. The probe has a
-link of its own, so that no published message is lost.
+Nodes older than 0.10 are refused. Their heartbeats look like those of 0.10, and only later releases say `recent`. So
+the messages of any other sender wait until the shell has read its release from INFO. A refused node is asked again when
+it returns, because it may have been upgraded.
 """
 
 from typing import Final
 
-from trivet_node.cluster import messages, sending
-from trivet_node.cluster.effects import Connect, Disconnect
+from trivet_node.cluster import messages
+from trivet_node.cluster.effects import AskRelease, Received, ReleaseKnown
+from trivet_node.cluster.messages import Message
 from trivet_node.cluster.nodes import ClusterNode
-from trivet_node.cluster.state import ClusterState, Link, Probe
+from trivet_node.cluster.state import ClusterState
+from trivet_wire.addresses import Address
 
-_UNANNOUNCED_KINDS: Final[list[str]] = [
-    messages.MANUAL_START,
-    messages.MANUAL_PAUSED,
-    messages.CLAIM_REQUEST,
-    messages.CLAIM_ACK,
-]
-# The parts of an MFPAUSED for a request that no node has sent. It has no effect.
-_PROBE_PARTS: Final[list[bytes]] = [b"00", b"0"]
+# A refused node connects again several times in a second.
+_LOG_INTERVAL_MS: Final = 60_000
 
 
 def understands(node: ClusterNode, kind: str) -> bool:
@@ -31,39 +26,33 @@ def understands(node: ClusterNode, kind: str) -> bool:
     return node.kinds is not None and kind in node.kinds
 
 
-def lacks(node: ClusterNode, kind: str) -> bool:
-    """Return whether the node is known not to understand a kind that is not basic."""
-    return node.kinds is not None and kind not in node.kinds
+def must_wait(state: ClusterState, event: Received, message: Message) -> bool:
+    """Return whether the release of the sender is unknown. If so, keep the message for end_wait()."""
+    sender = message.sender
+    if sender.id not in state.waiting_messages:
+        if sender.is_recent or message.kind not in messages.HEARTBEATS or sender.id in state.admitted_ids:
+            return False
+        state.waiting_messages[sender.id] = []
+        address = Address(sender.host or event.peer_host, sender.port)
+        known = state.nodes.get(sender.id)
+        is_member = known is not None and address == Address(known.host, known.port)
+        state.effects.append(AskRelease(sender.id, address, is_member))
+    state.waiting_messages[sender.id].append(event)
+    return True
 
 
-def learn(state: ClusterState, link: Link, node: ClusterNode, announced: list[str] | None) -> None:
-    """Take the node's kinds from a heartbeat that came over the link to it, or start a probe."""
-    if announced is not None:
-        node.kinds = announced
-        return
-    for number, probe in list(state.probes.items()):
-        if state.now_ms >= probe.timeout_at_ms:
-            del state.probes[number]
-            state.effects.append(Disconnect(number))
-    if not any(probe.link is link for probe in state.probes.values()):
-        state.probes[state.next_link] = Probe(link, state.now_ms + state.options.node_timeout_ms)
-        state.effects.append(Connect(state.next_link, node.host, node.bus_port))
-        state.next_link += 1
+def forget_link(state: ClusterState, link: int) -> None:
+    """Drop the waiting messages of a closed link. They would bring it back."""
+    for waiting in state.waiting_messages.values():
+        waiting[:] = [event for event in waiting if event.link != link]
 
 
-def send_probe(state: ClusterState, number: int) -> None:
-    """Send the messages of a probe whose link has opened."""
-    state.probes[number].is_sent = True
-    sending.send_message(state, number, messages.MANUAL_PAUSED, _PROBE_PARTS)
-    sending.send(state, number, messages.PING, sending.encode_heartbeat(state, messages.PING, []))
-
-
-def end_probe(state: ClusterState, number: int, is_answered: bool) -> None:
-    """Record the result of a probe: a message has come over its link, or the link has closed."""
-    probe = state.probes.pop(number)
-    state.effects.append(Disconnect(number))
-    node = probe.link.node
-    # A new link can lead to a new process.
-    if probe.is_sent and node is not None and node.link == probe.link.number:
-        node.kinds = _UNANNOUNCED_KINDS if is_answered else []
-        state.log("notice", f"Node {node.id} runs an older version of Trivet")
+def end_wait(state: ClusterState, answer: ReleaseKnown) -> list[Received]:
+    """Admit a node, or log its refusal. Return its messages that have waited."""
+    node_id = answer.question.node_id
+    if answer.refusal is None:
+        state.admitted_ids.add(node_id)
+    elif state.now_ms >= state.refusal_log_at_ms:
+        state.refusal_log_at_ms = state.now_ms + _LOG_INTERVAL_MS
+        state.log("warning", f"Refusing node {node_id} at {answer.question.address}: it {answer.refusal}")
+    return state.waiting_messages.pop(node_id)

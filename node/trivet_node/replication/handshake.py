@@ -35,7 +35,7 @@ KEEPS_DATA: Final = b"keeps-data"
 KEEP_DATA: Final = b"NOMASTERLINK Can't SYNC: this master has started without the data that the replica has"
 # In place of OWN_DATA: a sentinel has sent the replica here, and its keys are those of an earlier primary of the group.
 EARLIER_DATA: Final = b"earlier-data"
-# The replica can restore the receipts of a shortened record: see receipts/references.py.
+# Without this, a primary of release 0.10 does not shorten its records of receipts (receipts/references.py).
 RECEIPT_REFERENCES: Final = b"receipt-references"
 # The answer of a restarted primary that copies the data of a replica first.
 TAKES_NEWER_DATA: Final = b"NOMASTERLINK Can't SYNC while taking newer data from a replica"

@@ -43,8 +43,6 @@ class Replica:
         self.own_ids: list[bytes] = []
         self.keeps_data: bool = False
         self.has_earlier_data: bool = False
-        # See RECEIPT_REFERENCES in handshake.py.
-        self.reads_references: bool = False
         # The version of Valkey that it has announced, and the form of streams that it reads: None if it must be asked.
         # See persistence/back_lengths.py.
         self.valkey_version: str = ""
@@ -75,9 +73,6 @@ class Replica:
 
     def state_name(self) -> str:
         return _STATE_NAMES[self.state]
-
-    def needs_full_records(self) -> bool:
-        return self.wants_stream and not self.reads_references
 
     def lag_s(self, now_ms: int) -> int:
         """Return the seconds since the replica's last acknowledgement."""

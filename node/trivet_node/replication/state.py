@@ -82,8 +82,6 @@ class Replication:
         self.stream_database: int = 0
         # When the last replica disconnected. The backlog is freed after repl-backlog-ttl.
         self.no_replicas_since_ms: int = 0
-        # When a replica that needs full records of receipts was last lost, in monotonic time.
-        self.old_replica_lost_ms: int | None = None
         self.last_cron_ms: int = 0
         self.last_ping_ms: int = now_ms
         # For server/replication/witnesses.py: the last write that witnesses may know of, or -1; and since when, in

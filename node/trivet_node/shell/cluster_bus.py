@@ -12,6 +12,7 @@ from typing import Final, final
 
 from trivet_node.cluster.config_file import ConfigFileError, encode_config
 from trivet_node.cluster.effects import (
+    AskRelease,
     Connect,
     Disconnect,
     Effect,
@@ -19,8 +20,6 @@ from trivet_node.cluster.effects import (
     LinkDown,
     LinkFull,
     LinkUp,
-    PauseOlderPrimary,
-    PromoteOlderReplica,
     Received,
     ResetTimer,
     SaveConfig,
@@ -94,7 +93,7 @@ class AcceptLater:
 
 
 # What needs a task of its own.
-SlowWork = Connect | PauseOlderPrimary | PromoteOlderReplica | AcceptLater
+SlowWork = Connect | AskRelease | AcceptLater
 
 
 @final
@@ -187,7 +186,7 @@ class ClusterBus(ClusterBusControl):
             self._save(effect.durably)
         elif isinstance(effect, ResetTimer):
             self._reset_timer()
-        elif isinstance(effect, (Connect, PauseOlderPrimary, PromoteOlderReplica)) and self._start_task is not None:
+        elif isinstance(effect, (Connect, AskRelease)) and self._start_task is not None:
             self._start_task(effect)
 
     def apply_secrets(self) -> None:

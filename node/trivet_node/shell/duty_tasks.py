@@ -5,17 +5,23 @@ import socket
 from functools import partial
 from typing import Final
 
-from trivet_node.cluster.effects import Connect, LinkDown, OlderPrimaryPaused, PauseOlderPrimary, PromoteOlderReplica
+from trivet_node.cluster.effects import AskRelease, Connect, LinkDown, ReleaseKnown
 from trivet_node.config.settings import Config
-from trivet_node.shell import older_nodes
+from trivet_node.replication.handshake import auth_arguments
 from trivet_node.shell.cluster_bus import AcceptLater, ClusterBus, SlowWork
 from trivet_node.shell.cron import Cron
 from trivet_node.shell.other_tasks import Duty
 from trivet_node.shell.tls import NodeTls
+from trivet_wire.connection import Connection
 from trivet_wire.host.host import Host
+from trivet_wire.host.streams import Stream
+from trivet_wire.reply_parsing import info_fields
+from trivet_wire.version import release_refusal
 
 # The pause after an error, such as too many open files.
 _ACCEPT_RETRY_S: Final = 0.1
+# The messages of the node that is asked wait this long at most.
+_INFO_TIMEOUT_S: Final = 1.0
 
 
 async def wait_for_duty(host: Host, duty: Duty) -> None:
@@ -72,7 +78,7 @@ class BusTasks:
             await self._host.sleep(_ACCEPT_RETRY_S)
             self._bus.resume_accepting(work.descriptor)
         else:
-            await self._ask_older_node(work)
+            self._bus.handle_event(ReleaseKnown(work, release_refusal(await self._ask_info(work))))
 
     async def _connect(self, effect: Connect) -> None:
         bus = self._bus
@@ -92,14 +98,18 @@ class BusTasks:
         if sock is not None:
             bus.connected(effect.link, sock)
 
-    async def _ask_older_node(self, effect: PauseOlderPrimary | PromoteOlderReplica) -> None:
-        password = self._config.masterauth or self._config.requirepass
-        if isinstance(effect, PromoteOlderReplica):
-            await older_nodes.promote_replica(self._host, effect, password)
-        else:
-            await older_nodes.pause_primary(
-                self._host,
-                effect,
-                password,
-                lambda offset: self._bus.handle_event(OlderPrimaryPaused(effect.request, offset)),
-            )
+    async def _ask_info(self, effect: AskRelease) -> dict[str, str]:
+        """Return the fields of another node's INFO server; none if it does not tell them, so that it is admitted."""
+        host, config, address = self._host, self._config, effect.address
+        try:
+            with host.fail_after(_INFO_TIMEOUT_S):
+                sock = await host.connect(address.host, address.port, self._tls.for_cluster(), config.bind_source_addr)
+                async with Stream(host, sock) as stream:
+                    connection = Connection(stream)
+                    if effect.is_member and config.masterauth:
+                        await connection.call("AUTH", *auth_arguments(config.masteruser, config.masterauth))
+                    reply = await connection.call("INFO", "server")
+        except Exception as error:
+            host.log("verbose", f"The release of the node at {address} is unknown: {error!r}")
+            return {}
+        return info_fields(reply) if isinstance(reply, bytes) else {}

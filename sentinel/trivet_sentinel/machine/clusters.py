@@ -168,7 +168,7 @@ def _handle_shards(sentinel: Sentinel, cluster: Cluster, link: Link, reply: Repl
     if known and known != cluster.known_addresses:
         cluster.known_addresses = known
         sentinel.save()
-    headless = {_shard_id(sentinel, cluster, each) for each in shards if not each.primary or each.primary.has_failed}
+    headless = {_shard_id(cluster, each) for each in shards if not each.primary or each.primary.has_failed}
     for group in groups_of(sentinel, cluster):
         # A successor that has lost its files is not listed, but the former primary still follows its address.
         if group.shard_id in headless and group.primary.role == "slave":
@@ -179,7 +179,7 @@ def _handle_shards(sentinel: Sentinel, cluster: Cluster, link: Link, reply: Repl
         elif shard.nodes and _needs_first_group(sentinel, cluster, shard):
             _update_group(sentinel, cluster, shard, shard.nodes[0])
     if sum(last + 1 - first for shard in shards for first, last in shard.slots) == SLOT_COUNT:
-        _remove_missing_shards(sentinel, cluster, {_shard_id(sentinel, cluster, shard) for shard in shards})
+        _remove_missing_shards(sentinel, cluster, {_shard_id(cluster, shard) for shard in shards})
     if cluster.is_cut_off or any(_is_only_witness(group, link) for group in groups_of(sentinel, cluster)):
         _ask_another_later(sentinel, cluster, link)
 
@@ -187,7 +187,7 @@ def _handle_shards(sentinel: Sentinel, cluster: Cluster, link: Link, reply: Repl
 def _needs_first_group(sentinel: Sentinel, cluster: Cluster, shard: Shard) -> bool:
     """A primary that has lost its files is not listed. Its synchronous replica needs the votes of new sentinels."""
     ours = groups_of(sentinel, cluster)
-    is_known = _shard_id(sentinel, cluster, shard) in {group.shard_id for group in ours}
+    is_known = _shard_id(cluster, shard) in {group.shard_id for group in ours}
     return not is_known and any(record.active(sentinel, group) is not None for group in ours)
 
 
@@ -202,7 +202,7 @@ def _link_to_member(sentinel: Sentinel, cluster: Cluster, link: Link, shards: li
     That node has lost its files, or belongs to another cluster. If all nodes are such, the cluster was formed anew.
     """
     ours = groups_of(sentinel, cluster)
-    if not {group.shard_id for group in ours}.isdisjoint(_shard_id(sentinel, cluster, shard) for shard in shards):
+    if not {group.shard_id for group in ours}.isdisjoint(_shard_id(cluster, shard) for shard in shards):
         return None
     members = (node for group in ours for node in group.nodes() if node.own_shard_id == group.shard_id)
     others = [node.link for node in members if node.link is not link and _is_responsive(sentinel, node.link)]
@@ -213,7 +213,7 @@ def _monitored_shards(sentinel: Sentinel, cluster: Cluster, listed: list[Shard])
     """Return the shards with slots. With synchronous replication also the others: they need a record to get slots."""
     shards = [shard for shard in listed if shard.slots]
     if any(record.active(sentinel, group) for group in groups_of(sentinel, cluster)):
-        ids = {"", *(_shard_id(sentinel, cluster, shard) for shard in shards)}
+        ids = {"", *(_shard_id(cluster, shard) for shard in shards)}
         for shard in listed:
             shard_id = cluster.shard_ids.get(shard.primary.id, "") if shard.primary else ""
             if not shard.slots and shard_id not in ids:
@@ -237,19 +237,14 @@ def _ask_another_later(sentinel: Sentinel, cluster: Cluster, link: Link) -> None
         cluster.asked_ms = sentinel.now_ms
 
 
-def _shard_id(sentinel: Sentinel, cluster: Cluster, shard: Shard) -> str:
+def _shard_id(cluster: Cluster, shard: Shard) -> str:
     """Return the shard's ID: 40 hexadecimal digits, or 8 made from the first slot if the nodes do not tell it."""
     told = [cluster.shard_ids[node.id] for node in shard.nodes if node.id in cluster.shard_ids]
-    if told:
-        return told[0]
-    # Nodes of release 0.1 tell the ID only in CLUSTER SHARDS. Their groups must keep their names in an upgrade.
-    if f"{cluster.name}-{shard.id[:8]}" in sentinel.groups:
-        return shard.id
-    return f"{min(shard.slots)[0]:08x}"
+    return told[0] if told else f"{min(shard.slots)[0]:08x}"
 
 
 def _update_group(sentinel: Sentinel, cluster: Cluster, shard: Shard, listed: ShardNode) -> Group:
-    shard_id = _shard_id(sentinel, cluster, shard)
+    shard_id = _shard_id(cluster, shard)
     name = f"{cluster.name}-{shard_id[:8]}"
     group = sentinel.groups.get(name)
     if group is None:

@@ -65,7 +65,7 @@ def _abandoned_its_role(sentinel: Sentinel, group: Group, primary: Node) -> bool
 def _has_returned_as_empty_replica(sentinel: Sentinel, group: Group, primary: Node) -> bool:
     """Such a node may soon copy the old data of a former primary, and pass them on to the replicas with the only copy.
 
-    A primary that copies from one of its replicas is not meant: it has stepped down, or is older than release 0.10.
+    A primary that copies from one of its replicas is not meant: it has stepped down.
     """
     if not primary.has_just_restarted(sentinel.now_ms) or primary.is_loading or primary.has_started_empty:
         return False

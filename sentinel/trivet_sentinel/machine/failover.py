@@ -422,8 +422,7 @@ def handle_promotion(sentinel: Sentinel, group: Group, replica: Node) -> None:
 def _settle_former_primary(sentinel: Sentinel, group: Group, successor: Node) -> None:
     """Send no role to a node that has it already: the order could undo a second FAILOVER."""
     primary = group.primary
-    # A restarted primary of a release before 0.10 reports the role of a replica while it takes newer data.
-    if primary.role == "slave" and not primary.has_just_restarted(sentinel.now_ms):
+    if primary.role == "slave":
         orders.send(sentinel, primary.link, [_SAVE_ROLE, *orders.CLOSE_CLIENTS], orders.while_chosen(group, successor))
     else:
         send_replicaof(sentinel, group, primary, successor)

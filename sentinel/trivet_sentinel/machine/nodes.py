@@ -34,6 +34,7 @@ from trivet_wire.promotion import Copy
 from trivet_wire.record.messages import Member
 from trivet_wire.reply_parsing import entry_fields, info_fields
 from trivet_wire.units import MS_PER_S
+from trivet_wire.version import release_refusal
 
 INFO_PERIOD_TROUBLE_MS: Final = 1000
 INFO_PERIOD_RECONFIGURATION_MS: Final = 200
@@ -149,6 +150,7 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
     has_restarted = False
     if "run_id" in fields:
         node.info_text, node.is_loading = text, fields.get("loading") == "1"
+        _update_release(sentinel, group, node, fields)
         if not node.run_id and "uptime_in_seconds" in fields and fields.get("master_replid2", "").strip("0"):
             # The node has an earlier history, and may have restarted together with this sentinel.
             node.restarted_ms = sentinel.now_ms - MS_PER_S * _number(fields["uptime_in_seconds"])
@@ -178,6 +180,13 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
         _act_on_role(sentinel, group, node)
     if _may_be_misled(sentinel, group, node) and sentinel.now_ms - node.link.opened_ms >= LOOKUP_PERIOD_MS:
         links.reconnect(sentinel, node.link)
+
+
+def _update_release(sentinel: Sentinel, group: Group, node: Node, fields: dict[str, str]) -> None:
+    refusal = release_refusal(fields)
+    if refusal is not None and node.release_refusal is None:
+        sentinel.log(f"Refusing to promote node {node.address} of '{group.name}': it {refusal}")
+    node.release_refusal = refusal
 
 
 def _may_be_misled(sentinel: Sentinel, group: Group, node: Node) -> bool:
@@ -261,7 +270,7 @@ def _update_shard(sentinel: Sentinel, group: Group, node: Node, fields: dict[str
 
 
 def _update_files(node: Node, fields: dict[str, str]) -> None:
-    """Redis and older nodes do not tell their save points, but whether they have written or loaded a snapshot."""
+    """Redis does not tell its save points, but whether it has written or loaded a snapshot."""
     node.has_started_empty = fields.get("started_empty") == "1"
     if "keeps_files" in fields:
         node.keeps_files = fields["keeps_files"] == "1"

@@ -63,7 +63,7 @@ def can_describe(node: Node) -> bool:
 def describe(sentinel: Sentinel, group: Group, node: Node) -> list[tuple[str, ...]]:
     """Return the requests that precede a promotion. They tell the node for which shard and primary it is meant.
 
-    A member of a record checks all but the shard by its membership. Redis and older nodes check nothing.
+    A member of a record checks all but the shard by its membership. Redis checks nothing.
     """
     if not can_describe(node) or node.role != "slave":
         return []

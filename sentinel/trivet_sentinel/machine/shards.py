@@ -18,7 +18,7 @@ def has_own_id(group: Group) -> bool:
 
 
 def belongs_elsewhere(sentinel: Sentinel, group: Group, node: Node) -> bool:
-    """Redis and older nodes do not tell their shard. There, only the role that another group has for them shows it."""
+    """Redis does not tell its shard. There, only the role that another group has for the node shows it."""
     if not group.cluster:
         return False
     if node.own_shard_id and has_own_id(group):

@@ -87,21 +87,18 @@ def _lag_limit_ms(group: Group) -> int:
 
 def note_primary(sentinel: Sentinel, group: Group, fields: dict[str, str]) -> None:
     """Call this with the fields of an INFO in which the primary has that role."""
+    # Nodes of release 0.10 give sentinels only the first name.
     primary, told = group.primary, fields.get("written_offset") or fields.get("last_write_offset", "")
     counters = tuple(fields[name] for name in _COUNTERS) if all(name in fields for name in _COUNTERS) else ()
     if told.isdecimal():
         end = int(told)
     elif counters and group.sightings and group.sightings[-1].counters == counters:
-        # Redis and earlier releases do not tell their last write, but there has been none since the previous INFO.
+        # Redis does not tell its last write, but there has been none since the previous INFO.
         end = group.sightings[-1].lineage[0].offset
     else:
         end = primary.offset
     lineage = tuple(Position(history_id, min(offset, end)) for history_id, offset in primary.lineage)
     _add(sentinel, group, Sighting(sentinel.now_ms, lineage, told.isdecimal() and primary.is_connected(), counters))
-    # A primary of release 0.7 lets writes wait for the sentinels that it lists, such as this one before its upgrade.
-    for name in fields.get("witnesses", "").split():
-        if name not in group.peers:
-            links.send(sentinel, primary.link, ("REPLCONF", "NO-WITNESS", name))
 
 
 def receive_write(sentinel: Sentinel, report: str) -> None:
@@ -176,7 +173,7 @@ def _adopt(sentinel: Sentinel, group: Group, reply: Reply) -> None:
             seen = parse_lineage(fields[MISSED_FIELD.encode()].decode())
             node = sentinel.find_node(group, Address(fields[b"ip"].decode(), int(fields[b"port"])))
         except (AttributeError, LookupError, TypeError, ValueError):
-            # The replica has missed nothing, or the peer is Redis or an earlier release.
+            # The replica has missed nothing, or the peer is Redis.
             continue
         if node is not None:
             _require(sentinel, node, seen)

@@ -146,6 +146,8 @@ class Node(Instance):
     # When it answered again after it had been down.
     returned_ms: int | None = None
     info_text: str = ""
+    # Why its release is too old to run beside this sentinel, or None.
+    release_refusal: str | None = None
     info_sent_ms: int | None = None
     info_received_ms: int | None = None
     role: str = ""
@@ -157,7 +159,7 @@ class Node(Instance):
     primary_link_down_ms: int = 0
     # As a replica, it has been connected to a primary since its start or its demotion.
     has_had_stream: bool = False
-    # How it judges its own data as a replica; None for Redis and for older nodes.
+    # How it judges its own data as a replica; None for Redis.
     own_copy: Copy | None = None
     # What it had after the primary's last answer: see copies.py.
     final_point: FinalPoint | None = None
@@ -226,7 +228,7 @@ class Node(Instance):
     has_failed_on_bus: bool = False
     isolated_since_ms: int | None = None
     isolated_ms: int = 0
-    # From INFO, for record.py. They are empty for Redis and for older nodes.
+    # From INFO, for record.py. They are empty for Redis.
     replication_mode: str = ""
     member: Member = attrs.field(factory=lambda: Member("", ""))
     # Our latest report on the connection `report_link_id`. After an error: that error, and the time of the next try.

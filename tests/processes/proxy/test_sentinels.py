@@ -11,7 +11,7 @@ from tests.support.certificates import Certificates
 from tests.support.documented_rules import documented_rules
 from tests.support.processes import HOST, free_port, start_sentinel, start_trivet_node, wait_until
 from tests.support.proxies import start_proxy, start_sentinel_of
-from trivet_deploy.model.info import lost_sentinels, sentinels_of
+from trivet_deploy.model.info import sentinels_of
 
 pytestmark = pytest.mark.long
 
@@ -70,10 +70,6 @@ def test_a_lone_sentinel_that_has_missed_a_failover_is_not_followed(tmp_path, st
     assert "is a primary, too" in proxy.log()
     current.start()
     assert next(line.replies) == b"new"
-
-
-def test_a_proxy_of_0_5_has_lost_no_sentinel():
-    assert lost_sentinels({"proxy_version": "0.5.0", "primary_address": f"{HOST}:1", "held_clients": "0"}) == ""
 
 
 @pytest.fixture

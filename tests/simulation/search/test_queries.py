@@ -7,7 +7,6 @@ import pytest
 from tests.simulation.operating import configure, demand, pipeline, send
 from tests.simulation.search.library import ALL, BY_YEAR, EVERYTHING, SLOT, YEARS, Library
 from trivet_deploy.internal.selftest.system import Deployment
-from trivet_deploy.servers.simulated_host.servers import NODE_PORT
 from trivet_node.cluster import messages
 from trivet_node.server.search.cluster import answers
 
@@ -181,19 +180,6 @@ def test_a_large_part_neither_fills_the_link_nor_delays_heartbeats(library):
     assert library.call(coordinator, "FT.SEARCH books '@year:[1902 1902]' RETURN 1 text") == [1, key, [b"text", text]]
     assert [node.state.full_links for node in system.nodes] == [0] * 6
     assert not any(other.is_failing() for node in system.nodes for other in node.state.nodes.values())
-
-
-def test_an_older_primary_gives_an_error_and_gets_no_message(library):
-    coordinator, older = library.primaries[0], library.primaries[2]
-    coordinator.state.nodes[older.state.myself.id].kinds = [messages.MANUAL_START, messages.CLAIM_REQUEST]
-    received = older.state.message_counts.received[messages.SEARCH]
-    for command in (ALL, "FT.DROPINDEX books"):
-        error = library.error(coordinator, command)
-        assert (
-            error
-            == f"ERR Search needs all primaries, but the node at {older.address}:{NODE_PORT} runs an older release"
-        )
-    assert older.state.message_counts.received[messages.SEARCH] == received
 
 
 def test_a_part_shows_no_write_that_may_still_be_lost(simulate):

@@ -105,7 +105,7 @@ def test_a_shard_drops_the_long_queries_of_clients_that_have_left(large, monkeyp
     assert len({turns for server, turns in taken if server is shard.server}) < 10
 
 
-def test_a_coordinator_of_release_0_7_gets_an_error_before_it_gives_up(large, monkeypatch):
+def test_a_coordinator_that_takes_no_signs_of_work_gets_an_error_before_it_gives_up(large, monkeypatch):
     assert large.call(large.primaries[0], SUM) == RESULT
     within = commands._within
     monkeypatch.setattr(commands, "_within", lambda *arguments: within(*arguments)._replace(accepts_working=False))

@@ -253,12 +253,3 @@ def test_options_of_a_cluster_are_those_of_its_shards() -> None:
     assert harness.sentinel.groups["c-22222222"].settings.down_after_ms == 700
     assert harness.command("SENTINEL", "REMOVE", "c") == "OK"
     assert not harness.sentinel.groups and not harness.sentinel.clusters
-
-
-def test_groups_keep_their_names_if_nodes_tell_the_id_only_in_cluster_shards() -> None:
-    harness = ClusterHarness()
-    harness.cluster.shard_ids = {}
-    harness.shard_ids = ErrorReply("ERR unknown subcommand")
-    harness.account = [[*each, b"id", digit * 40] for each, digit in zip(two_shards(), (b"2", b"1"), strict=True)]
-    harness.run(12_000)
-    assert set(harness.sentinel.groups) == {"c-11111111", "c-22222222"}

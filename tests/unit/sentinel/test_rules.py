@@ -32,6 +32,7 @@ CASES = {
     "other-origin": {**UNLINKED, "master_replid": OTHER},
     "earlier-primary": {**UNLINKED, "master_replid": EARLIER, "slave_repl_offset": "50"},
     "priority": {"slave_priority": "0"},
+    "release": {"trivet_version": "0.9.0"},
 }
 
 

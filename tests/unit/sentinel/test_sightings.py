@@ -5,7 +5,6 @@ import pytest
 from tests.support.sentinel_harness import PRIMARY, REPLICA, SentinelHarness
 from tests.support.watched_pair import HISTORY, OF_PRIMARY, OF_REPLICA, RESTARTED, lose_primary, watching
 from trivet_sentinel.machine import sightings
-from trivet_sentinel.machine.events import Transmit
 
 OF_TRIVET = {**OF_PRIMARY, "last_write_offset": "100"}
 
@@ -101,14 +100,3 @@ def test_after_a_failure_it_testifies_against_a_replica_that_only_a_witness_coul
         harness.info[REPLICA.host] = {**OF_REPLICA, **RESTARTED}
         harness.run(2000)
     assert missed(harness) == expected
-
-
-@pytest.mark.parametrize("is_peer", [True, False])
-def test_it_ends_the_registration_of_a_witness_that_is_no_other_sentinel_at_a_primary_of_0_7(is_peer):
-    harness = SentinelHarness()
-    if is_peer:
-        harness.add_peer("w" * 40, "10.1.0.1")
-    harness.info = {PRIMARY.host: {**OF_PRIMARY, "witnesses": "w" * 40}}
-    harness.run(200)
-    sent = [effect.arguments for effect in harness.effects if isinstance(effect, Transmit)]
-    assert (("REPLCONF", "NO-WITNESS", "w" * 40) in sent) is not is_peer

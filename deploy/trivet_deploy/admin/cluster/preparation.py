@@ -21,6 +21,7 @@ from trivet_node.config.settings import SETTINGS
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import as_dict, info_fields
+from trivet_wire.version import release_refusal
 
 _LOGIN_TIMEOUT_S: Final = 2.0
 _MUST_MATCH: Final = ("cluster-databases", "tls-cluster", "tls-replication")
@@ -132,9 +133,8 @@ async def _save(cluster: ClusterConnections, needs: Needs) -> None:
 async def _ask(cluster: ClusterConnections, address: Address) -> _Node:
     server = cluster.connection(address)
     settings = {name.decode(): value for name, value in as_dict(await server.call("CONFIG", "GET", "*")).items()}
-    # This is the default of releases before 0.5, which have no receipts. A copy of it would outlast their upgrade.
-    if "receipts-max-age" not in settings and settings.get("advertised-version") == b"7.0.15":
-        del settings["advertised-version"]
+    if refusal := release_refusal(info_fields(await server.call("INFO", "server"))):
+        raise ClusterProblem(f"{address} {refusal}")
     try:
         lines = await server.call("ACL", "LIST")
     except ErrorReply as error:

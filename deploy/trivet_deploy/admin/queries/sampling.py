@@ -39,6 +39,7 @@ from trivet_wire.places import Place, place_of
 from trivet_wire.reply_parsing import as_dict, info_fields
 from trivet_wire.reply_reader import checked
 from trivet_wire.units import MS_PER_S, US_PER_MS
+from trivet_wire.version import release_of
 
 _NODE_REQUESTS: Final = (
     ("INFO", "everything"),
@@ -199,8 +200,7 @@ def _has_open_bus(settings: dict[bytes, bytes], info: Mapping[str, str]) -> bool
     has_password = bool(settings.get(b"requirepass") or settings.get(b"masterauth"))
     has_secret = settings.get(b"cluster-secret") or settings.get(b"cluster-secret-previous")
     # From release 0.11 on, the password stands in for a secret.
-    release = [int(part) for part in info.get("trivet_version", "").split(".")[:2] if part.isdecimal()]
-    needs_secret = (has_secret or release >= [0, 11]) and settings.get(b"cluster-secret-required") == b"yes"
+    needs_secret = (has_secret or release_of(info) >= [0, 11]) and settings.get(b"cluster-secret-required") == b"yes"
     needs_tls = settings.get(b"tls-cluster") == b"yes" and settings.get(b"tls-allow-plain") != b"yes"
     return has_password and not needs_secret and not needs_tls
 

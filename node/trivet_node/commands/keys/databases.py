@@ -37,8 +37,6 @@ def flushdb(server: Server, client: Client, arguments: list[bytes]) -> None:
     flush_database(client.database)
     if client.database.index == 0:
         search.flush(server)
-    else:
-        search.keep_at_flush(server)
     server.propagation.rewrite_as([arguments])
     client.reply.ok()
 

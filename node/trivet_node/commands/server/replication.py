@@ -21,7 +21,6 @@ from trivet_node.replication.handshake import (
     FAILOVER,
     KEEPS_DATA,
     OWN_DATA,
-    RECEIPT_REFERENCES,
     RECOVERY,
     TAKES_NEWER_DATA,
     TORN,
@@ -247,8 +246,7 @@ def replconf(server: Server, client: Client, arguments: list[bytes]) -> None:
             promotion.receive_order(client, value)
         elif option == b"expect-replicas":
             recovery.expect_replicas(server)
-        elif option not in (b"witness", b"no-witness"):
-            # Those two are from release 0.7, and have no effect any more.
+        else:
             _set_replica_property(server, client, option, value)
     client.reply.ok()
 
@@ -312,8 +310,6 @@ def _add_capability(replica: Replica, word: bytes) -> None:
     elif word == b"rdb-channel-repl":
         # Each version of Redis 8 sends this.
         replica.short_back_lengths = None
-    elif word == RECEIPT_REFERENCES:
-        replica.reads_references = True
     elif word == KEEPS_DATA:
         replica.keeps_data = True
     elif word == EARLIER_DATA:

@@ -104,7 +104,7 @@ class AggregateRequest(Request[Table, Table]):
         self._keys = keys
 
     def rows_from(self, parts: list[Table], keys: list[bytes], check_time: Callable[[], None]) -> list[Row]:
-        """Do the same as rows_of() with the parts of all shards. Release 0.6 also sends the rows of other keys."""
+        """Do the same as rows_of() with the parts of all shards."""
         budget = Budget(check_time)
         found = dict(row for part in parts for row in part.rows)
         table = Table([(key, found[key]) for key in keys if key in found], 0)

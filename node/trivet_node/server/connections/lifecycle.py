@@ -92,8 +92,6 @@ def _remove_replication_link(server: Server, client: Client) -> None:
     if replica is not None:
         server.held_replies.acknowledgements.forget_link(replica)
         server.log.warning(f"Connection with replica {replica.name()} lost.")
-        if replica.needs_full_records():
-            replication.old_replica_lost_ms = server.stopwatch.clock.monotonic_ms()
         if not replication.replicas.connected:
             replication.no_replicas_since_ms = server.monotonic_ms
     primary_link = replication.primary_link

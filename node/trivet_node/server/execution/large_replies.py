@@ -1,16 +1,11 @@
 """Keep large values out of the records in the stream (rule X13). receipts/references.py has the format."""
 
-from typing import Final
-
 from trivet_node.clients.client import Client, QueuedCommand
 from trivet_node.command import Command
 from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.records import Record
 from trivet_node.receipts.references import SOURCES_MAX, Source, shorten, sources_of
 from trivet_node.server.state import Server
-
-# A replica whose link has broken can return, and continue the stream.
-_OLD_REPLICA_RETURNS_MS: Final = 60_000
 
 
 def note(
@@ -33,14 +28,6 @@ def propagated_form(server: Server, numbering: Numbering, record: Record) -> byt
     sources: list[Source] = []
     while numbering.sources and numbering.sources[0].number <= int(record.last):
         sources.append(numbering.sources.popleft())
-    if not sources or server.propagation.is_split or _has_old_replica(server):
+    if not sources or server.propagation.is_split:
         return record.encoded
     return shorten(record, sources, server.keyspace)
-
-
-def _has_old_replica(server: Server) -> bool:
-    """Return whether a replica that can be promoted would lose the receipts of a shortened record."""
-    lost_ms = server.replication.old_replica_lost_ms
-    if lost_ms is not None and server.stopwatch.clock.monotonic_ms() - lost_ms < _OLD_REPLICA_RETURNS_MS:
-        return True
-    return any(replica.needs_full_records() for replica in server.replication.replicas.connected)

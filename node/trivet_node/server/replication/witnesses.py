@@ -2,7 +2,7 @@
 
 A replica that was cut off or down cannot know whether it has missed a write. Witnesses can:
 
-    sentinels   read `written_offset` in INFO, which other clients get as `last_write_offset`
+    sentinels   read `last_write_offset` in INFO
     voters      read the position in the heartbeats of a primary that has been idle for a node timeout. They repeat it
                 in their failure reports, which reach the replica
 
@@ -11,8 +11,7 @@ an hour would take over without the writes since the last INFO or heartbeat. A b
 each INFO, and none on the cluster bus.
 
 If the primary is cut off, the withdrawal does not arrive, and the promotion loses its writes. So witnesses count only
-for a replica that Redis would promote too, without any witness. Sentinels and replicas of release 0.7 lack that limit,
-so both statements have names that they do not know.
+for a replica that Redis would promote too, without any witness.
 
 With synchronous replication, the shard configuration names the nodes that have all writes, so no witness is needed.
 """

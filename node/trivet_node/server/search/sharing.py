@@ -3,8 +3,7 @@
 store_entries() forget_entries()    a change on this node. Outside a command, the caller must call propagate()
 apply()                             a change from the primary or from the append-only file
 flush()                             FLUSHALL, or FLUSHDB in database 0
-keep_at_flush()                     FLUSHDB in another database
-repeat_if_due()                     after that, and after a partial synchronization
+repeat_if_due()                     after a partial synchronization
 """
 
 from trivet_node.search.catalog import ALIAS, FORGET, INDEX, REPEAT, STORE, Entry, encode_entries
@@ -46,8 +45,8 @@ def apply(server: Server, change: bytes) -> None:
 def _drops_of_namesakes(server: Server, entries: list[Entry]) -> list[Entry]:
     """Return a tombstone for each index that would hide an alias among the entries.
 
-    A primary refuses such an alias, so it no longer has that index: release 0.6 has dropped it at a FLUSHDB in another
-    database, which this node has ignored. A cluster has only database 0.
+    A primary refuses such an alias, so it no longer has that index: in an append-only file of release 0.6, a FLUSHDB in
+    another database has dropped it, which this node has ignored. A cluster has only database 0.
     """
     if server.config.cluster_enabled:
         return []
@@ -59,8 +58,8 @@ def _drops_of_namesakes(server: Server, entries: list[Entry]) -> list[Entry]:
 def repeat_if_due(server: Server) -> None:
     """Send all entries again, as soon as the stream may grow.
 
-    A replica may have run release 0.5 or Redis until now. It has then ignored all changes, and still continues the
-    stream after its upgrade. A replica that has the same entries keeps its indexes.
+    A replica may have run Redis until now. It has then ignored all changes, and still continues the
+    stream as a node of Trivet. A replica that has the same entries keeps its indexes.
     """
     state = server.search
     if state.must_repeat and server.checks & (CHECK_LOADING | CHECK_PAUSED | CHECK_SUSPENDED) == 0:
@@ -85,12 +84,6 @@ def flush(server: Server) -> None:
         living = [entry for entry in catalog.entries() if entry.words]
         store_entries(server, [Entry(each.kind, each.name, each.counter, each.origin + b"-", []) for each in living])
         wake(server)
-
-
-def keep_at_flush(server: Server) -> None:
-    """Let the next tick send all entries again, because a replica of release 0.6 drops them at every FLUSHDB."""
-    if server.search.catalog.size_bytes != 0 and server.role.is_primary and server.checks & CHECK_LOADING == 0:
-        server.search.must_repeat = True
 
 
 def _serves_slots(server: Server) -> bool:

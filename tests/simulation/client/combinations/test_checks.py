@@ -1,14 +1,12 @@
-"""The checks can fail: they notice faults that are planted in the client, and those that release 0.9 has."""
+"""The checks can fail: they notice faults that are planted in the client."""
 
 import asyncio
 import itertools
-import json
 from contextlib import suppress
 from functools import partial
 
 import pytest
 
-from tests.releases.versions import ROOT, install, output_of
 from tests.simulation.client.combinations.activities import findings_of
 from tests.simulation.client.combinations.plan import Fault, Plan
 from tests.simulation.client.combinations.stage import CLIENT_NAME
@@ -169,55 +167,3 @@ def test_a_planted_fault_is_found(monkeypatch, row):
         if any(finding in each for each in findings_of(Plan(activities=activities, **rest), seed)):
             return
     pytest.fail(f"no seed has found that {finding}")
-
-
-# A fault of release 0.9, its finding, and the arguments of a plan in which its features meet.
-OF_RELEASE = [
-    ("a busy loop", "a message is late", {"activities": {"subscribers": 6}, "message_bytes": 50_000, "turn_s": 0.1}),
-    (
-        "a cancelled lock",
-        "held by nobody after a cancellation",
-        {"activities": {"lockers": 6, "producers": 20}, "servers": "sentinels", "cancel_share": 0.5},
-    ),
-    (
-        "a release that fails fast",
-        "held by nobody after its release",
-        {"activities": {"lockers": 6}, "options": {"fail_fast": True}, "faults": [("stall", 0.9, 3.5)]},
-    ),
-    (
-        "an acknowledgement that fails fast",
-        "a job runs twice",
-        {"activities": {"workers": 4}, "options": {"fail_fast": True}, "faults": [("stall", 0.4, 3.5)]},
-    ),
-    (
-        "an oversized job",
-        "gets an error from a healthy shard",
-        {"activities": {"producers": 5, "callers": 3}, "oversized_at": 0, "delay_s": 0.02},
-    ),
-    (
-        "an oversized job in a group",
-        "enqueue gets an error from a healthy shard",
-        {
-            "activities": {"producers": 5},
-            "servers": "sentinels",
-            "oversized_at": 0,
-            "has_large_job": True,
-            "delay_s": 0.1,
-        },
-    ),
-]
-SEARCH = """
-import json, sys
-sys.path.append(sys.argv[1])
-from tests.simulation.client.combinations.activities import findings_of
-from tests.simulation.client.combinations.plan import Fault, Plan
-
-for name, finding, arguments in json.loads(sys.argv[2]):
-    plan = Plan(**arguments | {"faults": [Fault(*each) for each in arguments.get("faults", ())]})
-    assert any(finding in each for seed in range(30) for each in findings_of(plan, seed)), f"no seed has found {name}"
-"""
-
-
-@pytest.mark.release
-def test_the_faults_of_release_0_9_are_found():
-    output_of(*install("0.9").python, "-c", SEARCH, ROOT, json.dumps(OF_RELEASE))

@@ -110,13 +110,14 @@ FAULTS = [
         fleet(node(3, info=WAITS), sentinels="abc", groups=[WAITING_GROUP | {"wait-command": "SENTINEL FAILOVER x"}]),
         "`SENTINEL FAILOVER x` to the sentinel a:10",
     ),
-    ("replaced-data", fleet(node(3, info={"replaced_file": "replaced-3-1.rdb"})), "may lack, in replaced-3-1"),
+    ("replaced-data", fleet(node(3, info={"replaced_files": "replaced-3-1.rdb"})), "may lack, in replaced-3-1"),
     ("replaced-data", fleet(node(3, info={"replaced_files": "a-moved.rdb b-loaded.rdb"})), "started with, in b-loaded"),
     ("replaced-data", fleet(node(3, info={"replaced_file_error": "No space"})), "aside: No space"),
     ("sync-waiting", fleet(node(0, info={"sync_state": "waiting", "sync_reason": "for b:3"})), "no keys: for b:3"),
     ("sync-starting", fleet(node(0, info={"sync_state": "starting", "sync_reason": "why"})), "on a:0: why"),
     ("one-copy", fleet(node(0, info=ACTIVE | {"sync_members": "1"})), "only a:0"),
     ("no-member", fleet(node(0, info=ACTIVE)), "b:3 is no member"),
+    ("old-release", fleet(node(0, info={"trivet_version": "0.9.0"})), "runs a Trivet older than 0.10"),
     ("slow-member", fleet(node(0, info={"sync_slow_members": "b:3"})), "replica b:3 is slow"),
     ("cannot-vote", fleet(sentinels="abc", groups=[REFUSED_GROUP], without_quorum=["shard"]), "+replconf on b:3"),
     ("lost-voter", fleet(sentinels="abc", records=[LOST_VOTER] * 3), "old is missing, and the sentinel new has"),
@@ -256,7 +257,7 @@ def test_each_rule_is_tested_and_documented() -> None:
 def test_a_test_follows_the_advice_of_each_rule() -> None:
     tests = Path(__file__).resolve().parents[3]
     names = ("simulation/test_advice", "processes/deploy/admin/test_advice", "processes/deploy/admin/test_three_hosts")
-    source = "".join((tests / f"{name}.py").read_text() for name in names)
+    source = "".join((tests / f"{name}.py").read_text() for name in (*names, "releases/test_old_servers"))
     # Both functions fail unless the rule finds a problem, and the problem ends.
     followed = re.findall(r'\b(?:advised|follow_advice)\([^,]+,\s+"([a-z-]+)"', source)
     assert set(followed) == {rule.name for rule in RULES}

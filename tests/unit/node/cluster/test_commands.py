@@ -257,7 +257,8 @@ def test_keys_are_counted_and_listed_by_slot(owner: TestClusterNode) -> None:
 def test_keys_of_slots_lost_are_deleted(owner: TestClusterNode) -> None:
     owner.run("SET a 1")
     owner.run("SET foo 1")
-    message = [b"PONG", f"id={OTHER_ID} flags=master port=7002 bus=17002 epoch=9 current=9 slots={SLOT_OF_A}".encode()]
+    header = f"id={OTHER_ID} flags=master port=7002 bus=17002 epoch=9 current=9 recent=1 slots={SLOT_OF_A}"
+    message = [b"PONG", header.encode()]
     cluster.handle_event(owner.server, Received(-1, message, "10.0.0.2", "10.0.0.1"), 1001)
     assert owner.run("GET a") == f"MOVED {SLOT_OF_A} 10.0.0.2:7002"
     assert owner.server.keyspace.size() == 1

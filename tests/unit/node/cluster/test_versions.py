@@ -1,90 +1,64 @@
-"""Nodes send only the messages that the receiver understands. tests/releases has the same with the real releases."""
-
-import re
+"""A node that does not say `recent` is asked for its release. tests/releases has the same with real servers."""
 
 import pytest
 
 from tests.support.cluster_machines import NODE_TIMEOUT_MS, MachineCluster
-from trivet_node.cluster import messages
-from trivet_node.cluster.effects import Received
+from trivet_node.cluster.effects import AskRelease, Log, Received, ReleaseKnown
 from trivet_node.cluster.nodes import FAIL
 
 
-def among_older_nodes(kinds):
-    """Return a cluster whose first node is down. To it, the others announce nothing and understand only `kinds`.
+class Newer:
+    """The first node of a cluster, after a restart. To it, the others are not recent, and INFO takes 50 ms."""
 
-    Also return a list of the kinds that they refuse.
-    """
-    cluster = MachineCluster(3)
-    new, *others = cluster.nodes
-    refused = []
+    def __init__(self, refusal):
+        self.cluster = MachineCluster(3)
+        self.node = node = self.cluster.nodes[0]
+        self.refusal, self.questions, self.lines = refusal, [], []
+        handle, perform = node.handle_event, node.perform
 
-    def remove_announcement(event):
-        event.arguments[1] = re.sub(rb" kinds=\S+", b"", event.arguments[1])
+        def handle_event(event):
+            if isinstance(event, Received):
+                event.arguments[1] = event.arguments[1].replace(b" recent=1", b"")
+            handle(event)
 
-    def refuse_unknown(event):
-        if (kind := event.arguments[0].decode().lower()) not in kinds:
-            refused.append(kind)
-            event.arguments[0] = b"UNKNOWN"
+        def answer(effects):
+            for effect in effects:
+                if isinstance(effect, AskRelease):
+                    self.questions.append(effect)
+                    self.cluster.after(50, lambda effect=effect: handle(ReleaseKnown(effect, self.refusal)))
+                elif isinstance(effect, Log):
+                    self.lines.append(effect.text)
+            perform(effects)
 
-    change_messages(new, remove_announcement)
-    for other in others:
-        change_messages(other, refuse_unknown)
-    new.crash()
-    return cluster, refused
-
-
-def change_messages(node, change):
-    handle = node.handle_event
-
-    def handle_changed(event):
-        if isinstance(event, Received):
-            change(event)
-        handle(event)
-
-    node.handle_event = handle_changed
+        node.crash()
+        node.handle_event, node.perform = handle_event, answer
+        node.restart()
 
 
-@pytest.mark.parametrize(("kinds", "refusals", "acks"), [(messages.BASIC_KINDS, 2, 0), (messages.KINDS, 0, 2)])
-def test_one_probe_finds_out_how_to_confirm_a_claim(kinds, refusals, acks):
-    cluster, refused = among_older_nodes(kinds)
-    new = cluster.nodes[0]
-    new.restart()
-    assert cluster.run_until(new.write, 1000) < 200
-    cluster.run(3 * NODE_TIMEOUT_MS)
-    assert len(refused) == refusals
-    assert new.state.message_counts.received.get(messages.CLAIM_ACK, 0) == acks
-    assert new.state.message_counts.sent[messages.MANUAL_PAUSED] == 2
-    assert not new.state.probes
+def test_an_admitted_node_is_asked_once_and_loses_no_message():
+    newer = Newer(None)
+    assert newer.cluster.run_until(newer.node.write, 1000) < 300
+    newer.cluster.run(3 * NODE_TIMEOUT_MS)
+    assert [each.is_member for each in newer.questions] == [True, True]
+    assert not newer.node.state.waiting_messages
+    assert all(len(link.ping_times_ms) <= 1 for link in newer.node.state.links.values())
 
 
-def test_nodes_that_announce_their_kinds_get_no_probe():
-    cluster = MachineCluster(3, 1)
-    assert not any(messages.MANUAL_PAUSED in node.state.message_counts.sent for node in cluster.nodes)
+def test_a_refused_node_is_not_heard_until_its_upgrade():
+    newer = Newer("is too old")
+    newer.cluster.run(3 * NODE_TIMEOUT_MS)
+    assert not newer.node.write()
+    assert newer.node.state.message_counts.received == {}
+    assert sum(line.endswith("it is too old") for line in newer.lines) == 1
+    newer.refusal = None
+    newer.cluster.run_until(newer.node.write, 4 * NODE_TIMEOUT_MS)
+    assert not any(node.flags & FAIL for node in newer.node.state.other_nodes())
 
 
-def test_an_older_voter_confirms_nothing_while_it_could_vote_for_a_replica():
-    cluster, _ = among_older_nodes(messages.BASIC_KINDS)
-    new, *others = cluster.nodes
-
-    def has_failed():
-        return all(other.state.nodes[new.state.myself.id].flags & FAIL for other in others)
-
-    cluster.run_until(has_failed, 3 * NODE_TIMEOUT_MS)
-    new.restart()
-    cluster.run_until(new.write, 4 * NODE_TIMEOUT_MS)
-    assert not has_failed()
-
-
-def test_a_node_is_asked_anew_after_its_upgrade():
-    cluster, _ = among_older_nodes(messages.BASIC_KINDS)
-    new, other, _ = cluster.nodes
-    new.restart()
-    cluster.run_until(new.write, 1000)
-    known = new.state.nodes[other.state.myself.id]
-    assert known.kinds == []
-    other.crash()
-    del new.handle_event, other.handle_event
-    other.restart()
-    cluster.run(NODE_TIMEOUT_MS)
-    assert messages.CLAIM_REQUEST in known.kinds
+@pytest.mark.parametrize(("is_known", "port"), [(False, 0), (True, 1)])
+def test_only_a_member_at_its_own_address_may_get_the_password(is_known, port):
+    newer = Newer(None)
+    other = newer.cluster.nodes[1].state.myself
+    header = f"id={other.id if is_known else 'f' * 40} flags=master port={other.port + port} bus={other.bus_port}"
+    newer.node.handle_event(Received(-99, [b"MEET", header.encode()], newer.cluster.nodes[1].host, newer.node.host))
+    assert [each.is_member for each in newer.questions] == [False]

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from tests.support.receipts import loaded, opened, pass_time, resume
+from tests.support.receipts import loaded, opened, resume
 from tests.support.replication import ReplicationNode, synchronized
 from trivet_node.receipts.records import MARK, decode
 from trivet_node.receipts.references import restore
@@ -82,16 +82,6 @@ def test_a_copy_with_other_data_has_no_receipt(link):
     link.replica.first.run_all("CONFIG SET replica-read-only no\r\nSETRANGE k 50000 x")
     session, _, _ = streamed(link, "GETEX k EX 100")
     assert after_failover(link, session) == [1, []]
-
-
-def test_an_older_replica_gets_full_records_also_while_its_link_is_broken(link):
-    older = link.primary.connect()
-    older.send("REPLCONF capa psync2\r\nPSYNC ? -1\r\n")
-    assert BULK in streamed(link, "GETEX k EX 100")[2]
-    link.primary.disconnect(older)
-    assert BULK in streamed(link, "GETEX k EX 100")[2]
-    pass_time(link.primary, 60_000)
-    assert len(streamed(link, "GETEX k EX 100")[2]) < 400
 
 
 def test_a_damaged_or_unread_reference_gives_no_receipt(link):

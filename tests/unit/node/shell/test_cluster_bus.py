@@ -14,7 +14,7 @@ from trivet_wire.host.file_lock import FileLock
 from trivet_wire.process.files import DISK
 from trivet_wire.process.host import SystemHost
 
-_HEADER = f"id={OTHER_ID} flags=master port=7002 bus=17002 epoch=1 current=1 offset=0"
+_HEADER = f"id={OTHER_ID} flags=master port=7002 bus=17002 epoch=1 current=1 offset=0 recent=1"
 
 
 async def test_subscribers_are_written_to_as_soon_as_a_message_has_come_over_the_bus(tmp_path: Path) -> None:

@@ -162,9 +162,6 @@ class Jobs:
 
     def _ask(self, state: ClusterState, job: Job, questions: Round, now_ms: int) -> None:
         assert job.answers is not None
-        for node in questions:
-            if versions.lacks(node, messages.SEARCH):
-                raise CommandError(b"ERR Search needs all primaries, but " + about(node, b"runs an older release"))
         for node, question in questions.items():
             link = _link_to(state, node)
             if link is None:

@@ -48,7 +48,7 @@ class Decide(NamedTuple):
     # The origin of the new entries. If the catalog has them already, the question is a repetition.
     change_id: bytes
     arguments: list[bytes]
-    # The patterns of the keys that the caller may use; None: all keys. Release 0.6 does not send this field.
+    # The patterns of the keys that the caller may use; None: all keys.
     rights: list[bytes] | None = None
 
 
@@ -68,11 +68,11 @@ class ShardRequest(NamedTuple):
     hidden: list[bytes] | None = None
     # The primary refuses the question if it has waited behind others for longer. 0: no limit.
     queue_limit_ms: int = 0
-    # Release 0.6 neither sends nor reads these two. The part needs no fields if a cursor can make its rows later.
+    # The part needs no fields if a cursor can make its rows later.
     may_defer_rows: bool = False
     # For a read of such a cursor: the keys whose rows are wanted.
     cursor_keys: list[bytes] | None = None
-    # Whether the coordinator understands Working. Releases up to 0.7 neither send nor read this field.
+    # Whether the coordinator understands Working.
     accepts_working: bool = False
 
 
@@ -127,7 +127,7 @@ class ShardResponse(NamedTuple):
     target_id: bytes = b""
     keys: list[bytes] | None = None
     table_version: bytes = b""
-    # Whether the primary has used `may_defer_rows`. Release 0.6 does not send this field.
+    # Whether the primary has used `may_defer_rows`.
     has_deferred_rows: bool = False
 
 
@@ -136,8 +136,6 @@ Answer = Same | Entries | Refused | Later | ShardResponse
 Message = Question | Answer | Working | Cancel
 
 _KINDS: Final[dict[bytes, Any]] = {kind.__name__.upper().encode(): kind for kind in get_args(Message)}
-# The number of fields that release 0.6 sends. The others then have their defaults.
-_OLDEST_SIZES: Final[dict[Any, int]] = {Decide: 2, ShardRequest: 9, ShardResponse: 11}
 _EMPTY_LIST: Final = b"*0\r\n"
 
 
@@ -159,8 +157,6 @@ def decode(data: bytes) -> tuple[int, Message]:
     if name not in _KINDS:
         raise ValueError(f"unknown message {name[:32]!r}")
     kinds = list(_KINDS[name].__annotations__.values())
-    if len(fields) >= _OLDEST_SIZES.get(_KINDS[name], len(kinds)):
-        del kinds[len(fields) :]
     values = [_CODECS[kind][1](field) for kind, field in zip(kinds, fields[: len(kinds)], strict=True)]
     return int(number), _KINDS[name](*values)
 

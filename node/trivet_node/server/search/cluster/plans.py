@@ -7,8 +7,7 @@ fan_out()      Each slot must be answered for exactly once, and all answers must
                answers for the others. The source confirms that its marks have stayed the same, so that keys can only
                have gone from it to the target. A key that has moved between the two answers is among those named.
 
-query()        A fan_out() for a query. The shards make no rows for a cursor that keeps only keys. Release 0.6
-               cannot make single rows later. If a shard has it, all are asked again, for their finished rows.
+query()        A fan_out() for a query. The shards make no rows for a cursor that keeps only keys.
 
 change()       All primaries first agree on the catalog, so that nothing changes while one is missing. The owner of slot
                0 then decides, which puts concurrent changes in one order. At last all primaries store the result.
@@ -93,10 +92,7 @@ def fan_out(state: ClusterState, own: Catalog, shard_request: ShardRequest) -> P
 
 
 def query(state: ClusterState, own: Catalog, shard_request: ShardRequest) -> Plan[list[ShardResponse]]:
-    answers = yield from fan_out(state, own, shard_request._replace(may_defer_rows=True))
-    if len({answer.has_deferred_rows for answer in answers}) > 1:
-        answers = yield from fan_out(state, own, shard_request)
-    return answers
+    return (yield from fan_out(state, own, shard_request._replace(may_defer_rows=True)))
 
 
 def _ask_owners(state: ClusterState, shard_request: ShardRequest, responses: _Responses) -> Plan[Pause]:

@@ -114,20 +114,6 @@ def test_a_flush_of_another_database_keeps_the_indexes():
     assert found(link.primary) == found(link.replica) == ["doc:1"]
 
 
-@pytest.mark.parametrize("is_older", [False, True])
-def test_a_replica_of_release_0_6_gets_back_the_indexes_that_it_drops_at_any_flush(is_older):
-    link = synchronized(ReplicationNode("b"), ReplicationNode("a"))
-    link.primary.first.run_all(f"{CREATE}\r\nHSET doc:1 tag red\r\nSELECT 1\r\nFLUSHDB")
-    link.pump()
-    catalog = link.replica.server.search.catalog
-    if is_older:
-        catalog.replace([])
-    generation = catalog.generation
-    link.primary.tick()
-    link.pump()
-    assert (found(link.replica), catalog.generation) == (["doc:1"], generation + is_older)
-
-
 def test_an_index_that_release_0_6_has_dropped_at_a_flush_hides_no_later_alias():
     older = TestNode()
     older.record_stream()

@@ -4,8 +4,6 @@ import pytest
 
 from tests.support.indexed_node import found, index_info
 from tests.support.node import TestNode
-from trivet_node.server.search.cluster.messages import Decide, decode, encode
-from trivet_wire.replies import encode_command
 
 
 @pytest.fixture
@@ -111,10 +109,3 @@ def test_a_change_needs_rights_to_all_prefixes_of_the_index(node, line):
     assert node.run("FT._DUMP") == before
     node.run("ACL SETUSER someone %R~doc:*")
     assert client.run(line) == b"OK"
-
-
-def test_a_change_from_an_older_coordinator_has_all_rights():
-    question = Decide(b"id", [b"FT.DROPINDEX", b"docs"], [b"doc:*"])
-    assert decode(encode(1, question)) == (1, question)
-    older = encode_command([b"1", b"DECIDE", b"id", encode_command(question.arguments)])
-    assert decode(older) == (1, question._replace(rights=None))
