@@ -1,6 +1,5 @@
 """The result of a command in a pipeline."""
 
-import warnings
 from collections.abc import Callable, Generator
 from typing import Any, Final, Generic, TypeVar
 
@@ -27,11 +26,6 @@ class Promise(Generic[T]):
         except (ValueError, TypeError, LookupError) as error:
             self._result = error
         return self._result
-
-    def settle(self, outcome: Any) -> Any:
-        """Deprecated name of set_outcome()."""
-        warnings.warn("Promise.settle is deprecated: use set_outcome", DeprecationWarning, stacklevel=2)
-        return self.set_outcome(outcome)
 
     def result(self) -> T:
         """Return the reply or raise the error. Raises RuntimeError before execute()."""

@@ -6,7 +6,6 @@ Without it, its slots would seem unassigned, and DBSIZE or a scan would silently
 (Redis commands CLUSTER SHARDS, CLUSTER SLOTS; Redis Cluster specification, "MOVED Redirection".)
 """
 
-import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property, lru_cache
 from itertools import compress
@@ -89,12 +88,6 @@ class Topology:
         for (first, shard), (end, _) in zip(self.ranges, [*self.ranges[1:], (SLOT_COUNT, None)], strict=True):
             owners += [shard and Shard(new[shard.primary], tuple(new[each] for each in shard.replicas))] * (end - first)
         return Topology(tuple(owners), frozenset(new[each] for each in self.failed))
-
-    @property
-    def stretches(self) -> tuple[tuple[int, Shard | None], ...]:
-        """Deprecated name of `ranges`."""
-        warnings.warn("Topology.stretches is deprecated: use ranges", DeprecationWarning, stacklevel=2)
-        return self.ranges
 
 
 EMPTY: Final = Topology((None,) * SLOT_COUNT)

@@ -69,7 +69,7 @@ _RETURNED: Final = {
 }
 # Other modules of Trivet call these methods. An application has no use for them.
 _FOR_TRIVET: Final = {
-    *("Promise.set_outcome", "Promise.settle", "Options.remap", "Spans.__call__", "Script.make_call"),
+    *("Promise.set_outcome", "Options.remap", "Spans.__call__", "Script.make_call"),
     *("Topology.moved", "Topology.with_moves", "Topology.remapped"),
     *("SlotMove.begin", "SlotMove.finish", "SlotMove.move", "SlotMove.wait_for_agreement"),
     *("Redis.register_script", "ConnectionPool.set_retry", "Connection.retry", "Connection.is_connected"),

@@ -7,9 +7,8 @@ sentinels need it as a value. A broken connection raises trio.BrokenResourceErro
 import itertools
 import socket
 import ssl
-import warnings
 from collections.abc import Sequence
-from typing import Any, Final, overload
+from typing import Final
 
 import trio
 
@@ -119,27 +118,12 @@ class Connection:
             await trio.aclose_forcefully(self._stream)
 
 
-@overload
-async def connect(address: Address, timeout_s: float, tls: ssl.SSLContext | None = None) -> Connection: ...
-@overload
-async def connect(host: str, port: int, timeout_s: float) -> Connection: ...
-async def connect(*arguments: Any, **keywords: Any) -> Connection:
+async def connect(address: Address, timeout_s: float, tls: ssl.SSLContext | None = None) -> Connection:
     """Open a connection to a server, with TLS unless `tls` is None.
 
     Raises OSError if the server refuses, trio.BrokenResourceError if TLS fails, and trio.TooSlowError after `timeout_s`
-    seconds. The form with `host` and `port` is deprecated.
+    seconds.
     """
-    if "host" in keywords or (arguments and isinstance(arguments[0], str)):
-        warnings.warn("connect(host, port) is deprecated: pass an Address", DeprecationWarning, stacklevel=2)
-        return await _connect_to_host(*arguments, **keywords)
-    return await _connect(*arguments, **keywords)
-
-
-async def _connect_to_host(host: str, port: int, timeout_s: float) -> Connection:
-    return await _connect(Address(host, port), timeout_s)
-
-
-async def _connect(address: Address, timeout_s: float, tls: ssl.SSLContext | None = None) -> Connection:
     with trio.fail_after(timeout_s), resolving(address.host):
         stream = await open_tcp(address)
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -1,8 +1,7 @@
 """Raises one exception out of an exception group. A nursery makes a group even of a single exception."""
 
-import warnings
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 
 
 @contextmanager
@@ -15,12 +14,6 @@ def unwrap_group(*kinds: type[BaseException]) -> Iterator[None]:
             if isinstance(error, kinds):
                 raise error from None
         raise
-
-
-def first_of(*kinds: type[BaseException]) -> AbstractContextManager[None]:
-    """Deprecated: use unwrap_group()."""
-    warnings.warn("first_of() is deprecated: use unwrap_group()", DeprecationWarning, stacklevel=2)
-    return unwrap_group(*kinds)
 
 
 def _leaves(group: BaseExceptionGroup[BaseException]) -> Iterator[BaseException]:

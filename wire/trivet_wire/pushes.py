@@ -13,7 +13,7 @@ HELLO_CHANNEL: Final = "__sentinel__:hello"
 # A primary that shuts down sends this and its run ID on that channel. Redis' sentinels ignore it.
 HANDOVER_PREFIX: Final = b"handover "
 # A busy node answers a sentinel's PING with this, and the milliseconds for which it has served no client. The sentinels
-# of Redis and of earlier releases read only the first word.
+# of Redis read only the first word.
 BUSY_PONG_PREFIX: Final = b"PONG busy="
 # A node sends this and its run ID when a replica has connected or has taken over. Sentinels then ask for INFO.
 CHANGE_PREFIX: Final = b"changed "

@@ -1,7 +1,7 @@
 """The message by which a sentinel tells its external endpoint to other sentinels and to tools.
 
 A hello message cannot have further fields. So this one goes before it on the same channel, and begins like it:
-`host,port,external host,external port`. Sentinels of Redis and of earlier releases ignore it.
+`host,port,external host,external port`. Sentinels of Redis ignore it.
 """
 
 from typing import Final

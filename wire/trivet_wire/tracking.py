@@ -13,8 +13,6 @@ _NOT_TRACKING: Final = (
     b"ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"
 )
 _BEFORE_DISABLING: Final = b" before disabling tracking for this client, and then re-enabling it with a different mode."
-# The name under which earlier releases offered it.
-TrackingError = CommandError
 
 
 @final

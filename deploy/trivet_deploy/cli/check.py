@@ -106,7 +106,7 @@ def _show(sample: FleetSample, findings: list[health.Finding]) -> None:
         for notice in set_aside_notices(node.address, node.info):
             echo(notice)
     if count := sum(not has_tried_disk(server.info) for server in (*sample.nodes, *sample.sentinels) if server.info):
-        echo(f"Disks not tried: {count}. Redis, Valkey and Trivet before 0.7 cannot do that.")
+        echo(f"Disks not tried: {count}. Redis and Valkey cannot do that.")
     if count := sum(not node.users for node in sample.nodes if node.info):
         echo(f"Nodes whose users were not compared: {count}. They refuse ACL LIST.")
     # This is no finding: tests and small uses need no compiler.

@@ -386,7 +386,7 @@ class Faults:
             try:
                 await order("COORDINATED")
             except ErrorReply as error:
-                # Redis, and Trivet before 0.9, lack the option.
+                # Redis lacks the option.
                 if "wrong number of arguments" not in str(error):
                     raise
                 await order()

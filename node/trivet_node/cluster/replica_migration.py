@@ -6,7 +6,7 @@ primary keeps at least `cluster-migration-barrier` working replicas. (Redis: clu
 
 All replicas choose the same one. It leaves the copies of both shards on different hosts and in different zones, as far
 as possible. Among equals, it is a replica of a primary that has the most, and then the one with the smallest ID.
-Places count only if all candidates announce a host or a zone. Older versions announce none, and ignore places.
+Places count only if all candidates announce a host or a zone.
 """
 
 from typing import Final

@@ -17,7 +17,7 @@ from trivet_proxy.machine.state import TunnelState
 BREAKS_MAX: Final = 16
 # A write is sent again only if it has not run. A read may run each time, and its reply may be huge.
 READ_BREAKS_MAX: Final = 5
-NO_BOOKMARKS: Final = "the primary is Redis, Valkey or an older Trivet"
+NO_BOOKMARKS: Final = "the primary is Redis or Valkey"
 
 
 def break_link(tunnel: TunnelState) -> None:

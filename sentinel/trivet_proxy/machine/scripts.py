@@ -3,7 +3,7 @@
 Any break may mean such a primary, so it begins a new generation. One connection of each user then loads that user's
 scripts, and the user's other new connections wait for it. So no script is sent with the rights of another user.
 
-Nodes since 0.6, which the proxy knows by their bookmarks, replicate scripts themselves. Between two such nodes the
+Nodes of Trivet, which the proxy knows by their bookmarks, replicate scripts themselves. Between two such nodes the
 proxy carries no script of EVAL, because SCRIPT LOAD would make the node keep it for ever.
 """
 

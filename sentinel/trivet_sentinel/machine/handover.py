@@ -60,7 +60,7 @@ def obstacle(sentinel: Sentinel, group: Group, handover: Handover, started_ms: i
     since = group.primary.link.waiting_since_ms
     if group.primary.down_since_ms is not None or (since is not None and sentinel.now_ms - since >= timeout_ms // 2):
         return "it does not answer"
-    # Release 0.6 tells that it is busy only by refusing requests.
+    # Redis tells that it is busy only by refusing requests.
     is_refused = handover.ask_at_ms is not None and handover.error.startswith("BUSY")
     is_busy = group.primary.link.busy_ms != 0 or (group.primary.is_busy if group.cluster else is_refused)
     # In a cluster, a busy primary hands over by itself after half of the time, which loses nothing.

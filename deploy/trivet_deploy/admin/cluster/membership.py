@@ -169,7 +169,7 @@ async def leave(cluster: ClusterConnections, leaver: NodeView, progress: Progres
             try:
                 await server.call("CLUSTER", "RESET", "REDIRECT")
             except ErrorReply as error:
-                # Redis and releases before 0.5 cannot send the remaining clients on.
+                # Redis cannot send the remaining clients on.
                 if "syntax" not in str(error):
                     raise
                 await server.call("CLUSTER", "RESET", "HARD")

@@ -43,7 +43,7 @@ class _Copy:
     def state(self) -> Copy:
         if "copy_state" in self.info:
             return Copy.__members__.get(self.info["copy_state"].upper(), Copy.NONE)
-        # Redis and earlier releases do not say it.
+        # Redis does not say it.
         if self.link_down_s != -1:
             return Copy.CURRENT
         return Copy.STALE if any(re.fullmatch(r"db\d+", name) for name in self.info) else Copy.NONE

@@ -182,7 +182,7 @@ async def open_monitor(
 
 
 async def ask_by_handshake(address: Address, context: ssl.SSLContext) -> dict[str, str]:
-    """Return the field of INFO for the certificate that a server presents. Redis and Trivet 0.6 do not report it.
+    """Return the field of INFO for the certificate that a server presents. Redis does not report it.
 
     The result is empty if the handshake fails, or if `context` verifies no certificates.
     """

@@ -51,7 +51,7 @@ def end_request(server: Server, client: Client, numbering: Numbering, changes: i
         # A postponed request is read again, and gets its number then.
         numbering.is_waiting = not isinstance(server.blocking.wait_of(client.id), PausedWait)
     else:
-        # SCRIPT LOAD may run twice. A proxy of 0.5 would take the receipt of its own for a reply to its client.
+        # SCRIPT LOAD may run twice. So it needs no receipt.
         is_repeatable = client.last_command is not None and client.last_command.name == "script|load"
         has_effects = server.call_depth == 0 and server.propagation.has_effects() and not is_repeatable
         numbering.end_request(client.reply.position(), has_effects or _changes(server) != changes)

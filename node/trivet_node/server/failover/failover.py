@@ -83,8 +83,8 @@ def members_among_targets(server: Server, failover: Failover) -> list[Replica]:
 def _invite_member(server: Server, failover: Failover) -> None:
     """Ask a member that has caught up to take over, and close its link.
 
-    The answer to its next handshake repeats the invitation, which releases up to 0.7 understand only there. That alone
-    would be too late for a distant member: a handshake with TLS and a password takes eight round trips.
+    The answer to its next handshake repeats the invitation. That alone would be too late for a distant member:
+    a handshake with TLS and a password takes eight round trips.
     """
     is_late = failover.is_late(server.stopwatch.clock.monotonic_ms())
     members = members_among_targets(server, failover)

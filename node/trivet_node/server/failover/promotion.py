@@ -71,7 +71,7 @@ def _mismatch(server: Server, text: bytes) -> str:
 
 
 def _lack_of_data(server: Server) -> str:
-    """The sentinels of Redis and of earlier releases send no order, and do not know whether there is a copy."""
+    """The sentinels of Redis send no order, and do not know whether there is a copy."""
     if server.role.is_primary or server.synchronous.in_sync.members() or copy_of(server) is not Copy.NONE:
         return ""
     is_harmful = keeps_files(server) or server.role.has_foreign_data()

@@ -145,7 +145,7 @@ def missing_sentinels(server: Server) -> str:
     count = len(server.synchronous.voting.reports())
     if count >= VOTERS_MIN or server.role.is_replica or facts.lacks_slots(server):
         return ""
-    return f"synchronous replication needs {VOTERS_MIN} sentinels of Trivet 0.3 or newer, and {count} monitor this node"
+    return f"synchronous replication needs {VOTERS_MIN} sentinels of Trivet, and {count} monitor this node"
 
 
 def check_invariants(server: Server) -> None:

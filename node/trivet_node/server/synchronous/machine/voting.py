@@ -107,7 +107,7 @@ class Voting:
         reports = self.reports()
         known = {name for report in reports for name in (sentinel_id(report.voter), *report.peers)}
         if len(reports) < VOTERS_MIN:
-            sentinels = f"{VOTERS_MIN} sentinels of Trivet 0.3 or newer"
+            sentinels = f"{VOTERS_MIN} sentinels of Trivet"
             return f"it needs {sentinels} that may send REPLCONF, and has {len(reports)}"
         may_arrive = now_ms - self._arrival_ms < _ARRIVAL_WAIT_MS
         if 2 * len(reports) <= len(known) or (len(reports) < len(known) and may_arrive):

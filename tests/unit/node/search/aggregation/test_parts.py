@@ -110,7 +110,6 @@ def test_a_budget_limits_memory():
 
 
 def test_a_cursor_gets_its_rows_also_from_a_shard_that_ignores_their_keys():
-    """Release 0.6 does so. It can take over a shard while a cursor is open."""
     values, line = documents(Random(1), 60), "* LOAD 1 n SORTBY 1 @n MAX 50 APPLY 7 AS seven"
     index, view = shard(values, list(values)), View(values.get)
     whole = parse(line).run_part(index, view)
