@@ -46,7 +46,7 @@ def test_no_other_file_has_the_version():
 
 def test_the_changelog_has_a_section_for_each_release():
     sections = re.findall(r"(?m)^## (.*)", (ROOT / "CHANGELOG.md").read_text())
-    assert sections == [VERSION.partition(".dev")[0].removesuffix(".0"), *reversed(COMMITS)]
+    assert sections == [VERSION.partition(".dev")[0].removesuffix(".0"), *reversed(COMMITS), "Before 0.10"]
 
 
 def test_installers_put_the_version_after_each_release():

@@ -14,7 +14,6 @@ server's reply, or raises:
 
 import copy
 import random
-import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Literal, Self, TypeVar, Unpack, cast, overload
@@ -66,13 +65,11 @@ class BaseClient(BroadcastCommands[V], AcrossSlots[V], Scans[V], Cursors[V]):
         options: Options,
         decode_responses: bool,
         rng: random.Random | None = None,
-        *,
-        choice: random.Random | None = None,
     ) -> None:
         # The options of this client, as an `Options`.
         self.options = options
         self._decode = as_text if decode_responses else unchanged
-        self._dispatcher = Dispatcher(source, options, _random_source(rng, choice))
+        self._dispatcher = Dispatcher(source, options, rng or random.Random())
 
     def __enter__(self) -> Self:
         """Connect. Raises ClusterUnavailable or ConnectionRejected."""
@@ -284,18 +281,12 @@ advise(BaseClient, ("ft",), "use client.ft_search(index, query) and the other ft
 advise(BaseClient, ("object", "ts", "bf", "cluster", "command"), "use client.execute(name, ...)")
 
 
-def _random_source(rng: random.Random | None, choice: random.Random | None) -> random.Random:
-    if choice is not None:
-        warnings.warn("the argument choice is deprecated: use rng", DeprecationWarning, stacklevel=3)
-    return rng or choice or random.Random()
-
-
 class ClusterClient(BaseClient[V]):
     """A client of a cluster.
 
     startup_nodes     some of its nodes, as "host:port" or (host, port); one that answers is enough
     decode_responses  return str instead of bytes; the reply to DUMP stays bytes
-    rng               the source of random numbers, for reproducible tests; `choice` is its deprecated name
+    rng               the source of random numbers, for reproducible tests
     options           see `Options`
     """
 
@@ -306,7 +297,6 @@ class ClusterClient(BaseClient[V]):
         *,
         decode_responses: Literal[False] = False,
         rng: random.Random | None = None,
-        choice: random.Random | None = None,
         **options: Unpack[OptionArguments],
     ) -> None: ...
 
@@ -317,7 +307,6 @@ class ClusterClient(BaseClient[V]):
         *,
         decode_responses: Literal[True],
         rng: random.Random | None = None,
-        choice: random.Random | None = None,
         **options: Unpack[OptionArguments],
     ) -> None: ...
 
@@ -328,7 +317,6 @@ class ClusterClient(BaseClient[V]):
         *,
         decode_responses: bool,
         rng: random.Random | None = None,
-        choice: random.Random | None = None,
         **options: Unpack[OptionArguments],
     ) -> None: ...
 
@@ -338,11 +326,10 @@ class ClusterClient(BaseClient[V]):
         *,
         decode_responses: bool = False,
         rng: random.Random | None = None,
-        choice: random.Random | None = None,
         **options: Unpack[OptionArguments],
     ) -> None:
         source = ClusterSource(as_addresses(startup_nodes))
-        super().__init__(source, as_options(options), decode_responses, _random_source(rng, choice))
+        super().__init__(source, as_options(options), decode_responses, rng)
 
     @overload
     @classmethod
