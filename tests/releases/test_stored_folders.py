@@ -31,7 +31,7 @@ FORMATS = [
     ("0.1", "cluster/*/sentinel.conf", b"sentinel myid"),
     ("0.2", "append-only/*/*.manifest", b"type i"),
     ("0.2", "append-only/users.acl", b"~c)"),
-    ("0.3", "backup/*.json", b"version"),
+    ("0.3", "backup/manifest.json", b"format"),
     ("0.3", "cluster/**/*.in-sync", b"{"),
     ("0.3", "cluster/*/nodes.conf", b"slotLedger"),
     ("0.7", "append-only/*/*.aof", b"#flush:"),
