@@ -79,7 +79,7 @@ def content(port: int, reads: Any) -> dict[str, str]:
     found = {}
     for read in reads:
         reply = call(port, *read.split())
-        text = repr(sorted(as_dict(reply).items()) if read.startswith("HGETALL") else reply)
+        text = repr(sorted(as_dict(reply).items()) if read.startswith("HGETALL") and isinstance(reply, list) else reply)
         found[read] = (
             text if len(text) <= _SHOWN_MAX else f"{text[:60]}... {hashlib.sha256(text.encode()).hexdigest()[:16]}"
         )
