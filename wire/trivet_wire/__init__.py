@@ -15,7 +15,6 @@ server_info      the fields of INFO server that nodes and sentinels share
 errors           the texts of errors
 reply_reader     reads replies from bytes
 reply_parsing    parses maps and INFO
-answers          the deprecated name of reply_parsing
 cluster_shards   parses CLUSTER SHARDS
 lineage          whether one data set contains all writes of another
 json_messages    reads the JSON that servers save and send to each other
@@ -46,5 +45,5 @@ host/            what a server needs of its machine, real or simulated
 record/          a shard's record in synchronous replication, and the voting on it
 process/         logs, files, sockets and signals of a server process
 
-Only `connection` and `process` do I/O. Only the modules that docs/releases.md lists are public.
+Only `connection` and `process` do I/O. The whole package is internal.
 """
