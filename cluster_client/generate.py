@@ -31,6 +31,7 @@ BLOCKING_MODULES: Final[tuple[str, ...]] = (
     "dispatcher.py",
     "pipeline.py",
     "runner.py",
+    "scan_marks.py",
     "scans.py",
     "scripts.py",
     "sentinel.py",

@@ -40,6 +40,8 @@ class Dispatcher:
         self.knows_replicas = source.knows_replicas
         self.calls = CallMaker(source.clustered)
         self.runtime = Runtime(partial(Machine, source=source, options=options, rng=rng))
+        # The link that has answered the latest step of a scan, and the mark of its process (scan_marks.py).
+        self.latest_mark: tuple[object, int] = None, 1
         # A view without the near cache must still invalidate what it writes.
         self._has_cache = options.near_cache is not None
 

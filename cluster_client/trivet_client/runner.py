@@ -10,6 +10,7 @@ from trivet_client.dispatcher import Dispatcher
 from trivet_client.errors import CrossSlotError
 from trivet_client.porting import as_in_redis_py
 from trivet_client.routes import cursor_slot
+from trivet_client.scan_marks import with_mark, without_mark
 from trivet_wire.reply_reader import Reply
 
 T = TypeVar("T")
@@ -50,6 +51,13 @@ class Runner(Commands[V]):
         if self._decode is unchanged or call.is_binary:
             return convert(call.reply())
         return convert(self._decode(call.reply()))
+
+    async def _run_scan(
+        self, convert: Callable[[Reply], T], command: tuple[Argument, ...], cursor: Argument, *options: Argument
+    ) -> T:
+        call = self._dispatcher.calls.call((*command, without_mark(cursor), *options))
+        reply = await self._dispatcher.reply(call)
+        return convert(self._decode(await with_mark(self._dispatcher, cursor, reply, call)))
 
     async def _run_across_slots(self, arguments: tuple[Argument, ...], error: CrossSlotError) -> Reply:
         raise error

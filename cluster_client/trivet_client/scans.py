@@ -14,7 +14,7 @@ from attrs import evolve
 
 from trivet_client.arguments import Argument, encode_argument
 from trivet_client.clock import monotonic
-from trivet_client.commands.base import Key, V, option
+from trivet_client.commands.base import Key, V, option, unchanged
 from trivet_client.core.batch import Batch
 from trivet_client.core.calls import Call
 from trivet_client.core.discovery import REFRESH_PAUSE_S
@@ -24,10 +24,10 @@ from trivet_client.dispatcher import Dispatcher
 from trivet_client.errors import ClusterUnavailable, ConnectionLost, ServerError
 from trivet_client.runner import Runner
 from trivet_client.runtime import sleep
+from trivet_client.scan_marks import run_id_behind, with_mark, without_mark
 from trivet_client.slots import SLOT_COUNT, key_slot
 from trivet_client.topology import first_slots
 from trivet_wire.addresses import Address
-from trivet_wire.reply_parsing import info_fields
 
 T = TypeVar("T")
 
@@ -52,12 +52,16 @@ class Scans(Runner[V]):
     ) -> tuple[int, list[V]]:
         """SCAN: return the next cursor, which is 0 at the end, and some keys.
 
-        In a cluster, the cursor leads through all shards. Only scan_iter() misses no key in a failover or resharding.
+        In a cluster, the cursor leads through all shards. Only scan_iter() misses no key while slots move.
 
-        Like hscan(), sscan() and zscan(), this always asks a primary, because a cursor is valid only on its own node.
+        Like hscan(), sscan() and zscan(), this always asks a primary. The cursor names that process, so only these
+        methods understand it. After a failover the scan of that node starts again, and an element can come twice.
         """
         options = [*option("MATCH", match), *option("COUNT", count), *option("TYPE", _type)]
-        next_cursor, keys = await self.execute("SCAN", cursor, *options)
+        if self._dispatcher.clustered:
+            next_cursor, keys = await self.execute("SCAN", cursor, *options)
+        else:
+            next_cursor, keys = await self._run_scan(unchanged, ("SCAN",), cursor, *options)
         return int(next_cursor), keys
 
     def scan_iter(
@@ -103,9 +107,9 @@ async def scan_shard(dispatcher: Dispatcher, cursor: Argument, options: tuple[Ar
     slots: list[int] = sorted(slot for slot in first_slots(topology).values() if slot >= least_slot)
     if not slots:
         return [b"0", []]
-    call = dispatcher.calls.call(("SCAN", node_cursor, *options))
+    call = dispatcher.calls.call(("SCAN", without_mark(node_cursor), *options))
     call.slot = slots[0]
-    next_cursor, keys = await dispatcher.reply(call)
+    next_cursor, keys = await with_mark(dispatcher, node_cursor, await dispatcher.reply(call), call)
     position = int(next_cursor) * SLOT_COUNT + slots[0] if int(next_cursor) else [*slots, 0][1]
     return [b"%d" % position, keys]
 
@@ -120,15 +124,6 @@ def scan_keys(
     if dispatcher.clustered:
         return _ClusterScan(ScanPlan(only_slot), dispatcher, ["SCAN"], options, convert)
     return Scan(dispatcher, ["SCAN"], options, convert)
-
-
-async def run_id_behind(dispatcher: Dispatcher, call: Call) -> str | None:
-    """Return the ID of the process that has answered the call, or None if it cannot be found out."""
-    info = dispatcher.calls.call(("INFO", "server"))
-    info.node, info.primary_only = call.sent_to, True
-    await dispatcher.run([info])
-    has_answered = info.link is call.link and isinstance(info.outcome, bytes)
-    return info_fields(info.outcome).get("run_id") if has_answered else None
 
 
 def _options(match: Key | None, count: int | None) -> list[Argument]:

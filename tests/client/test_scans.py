@@ -1,9 +1,12 @@
 """No iterator misses what exists all the time. The tags {b}, {c} and {a} are on the first, second and third shard."""
 
+import math
+
 import pytest
 
 from tests.support.client_checks import calls_of, eventually, kill_clients
 from tests.support.moving_slot import MovingSlot
+from tests.support.processes import HOST, start_redis_server
 from trivet_client import ServerError
 
 pytestmark = pytest.mark.long
@@ -66,6 +69,64 @@ async def test_a_collection_moves(client, cluster):
         moving.move_keys(b"{a}set", b"{a}hash", b"{a}sorted")
         for start, (scan, expected) in zip(starts, scans, strict=True):
             assert start | {each async for each in scan} == expected
+
+
+@pytest.mark.parametrize("way", ["client", "pipeline", "transaction", "watch"])
+async def test_a_loop_of_the_caller_misses_nothing_when_its_collection_moves(client, cluster, way):
+    async def step(name, cursor):
+        key = "{a}" + name
+        if way == "client":
+            return await getattr(client, name)(key, cursor, count=10)
+        if way == "watch":
+            async with client.watch(key) as watching:
+                return await getattr(watching, name)(key, cursor, count=10)
+        pipeline = client.pipeline(transaction=way == "transaction")
+        getattr(pipeline, name)(key, cursor, count=10)
+        return (await pipeline.execute())[0]
+
+    async def advance(name, enough):
+        while cursors.get(name) != 0 and len(found[name]) < enough:
+            cursors[name], page = await step(name, cursors.get(name, 0))
+            found[name] |= set(dict(page) if name == "zscan" else page)
+
+    names = [b"%070d" % number for number in range(300)]
+    await client.sadd("{a}sscan", *names)
+    await client.hset("{a}hscan", mapping=dict.fromkeys(names, "v"))
+    await client.zadd("{a}zscan", dict.fromkeys(names, 1.5))
+    cursors, found = {}, {name: set() for name in ("sscan", "hscan", "zscan")}
+    for name in found:
+        await advance(name, 150)
+    with MovingSlot(cluster, b"a") as moving:
+        moving.move()
+        for name in found:
+            await advance(name, math.inf)
+    assert [len(set(names) - each) for each in found.values()] == [0, 0, 0]
+
+
+@pytest.mark.xfail(strict=True, reason="one number cannot tell which slots a scan has seen")
+async def test_a_loop_over_scan_misses_no_key_when_a_slot_moves(client, cluster):
+    keys = await fill(client)
+    cursor, found = await client.scan(0, count=10_000)
+    with MovingSlot(cluster, b"a", cluster.primary_port(b"b")) as moving:
+        moving.move()
+        while cursor:
+            cursor, page = await client.scan(cursor, count=10_000)
+            found += page
+    assert set(found) == keys
+
+
+async def test_a_loop_over_scan_misses_no_key_when_redis_restarts(shell, tmp_path):
+    with start_redis_server(tmp_path) as server:
+        async with shell.Client(HOST, server.port) as client:
+            keys = await fill(client)
+            cursor, found = await client.scan(0, count=90)
+            server.call("SAVE")
+            server.kill()
+            server.start()
+            while cursor:
+                cursor, page = await client.scan(cursor)
+                found += page
+    assert set(found) == keys
 
 
 async def test_a_new_connection_to_the_same_server_continues_the_scan(shell, server):

@@ -71,6 +71,19 @@ async def test_xread_from_the_end_returns_no_earlier_entry_of_its_pipeline_after
         assert found == [b"1-1", {}]
 
 
+@pytest.mark.xfail(
+    strict=True, reason="the client cannot learn the last ID behind a write without a further round trip"
+)
+async def test_xread_from_the_end_behind_a_write_misses_no_entry_in_a_break(shell, tmp_path):
+    with start_redis_server(tmp_path) as server:
+        async with shell.Client(*server.address) as client:
+            pipeline = client.pipeline()
+            pipeline.xadd("a", {"f": "own"}, id="1-1")
+            pipeline.xread({"a": "$"}, block=2000)
+            found, _ = await together(pipeline.execute, lambda: add_during_a_break(client, server))
+    assert found == [b"1-1", {b"a": [(b"7-1", {b"f": b"new"})]}]
+
+
 async def test_an_idle_connection_that_the_server_closed_is_not_used(shell, server):
     """The client never repeats INCR after a lost reply, so INCR would fail on a dead connection."""
     async with shell.Client(*server.address, retry_timeout_s=20) as client:

@@ -46,6 +46,12 @@ class CommandRunner(ABC, Generic[V]):
     def _run(self, convert: Callable[[Reply], T], *arguments: Argument) -> Result[T]:
         """Run or queue one command. Its result is the reply after `convert`."""
 
+    def _run_scan(
+        self, convert: Callable[[Reply], T], command: tuple[Argument, ...], cursor: Argument, *options: Argument
+    ) -> Result[T]:
+        """Like _run(), for a step of a scan. A subclass that talks to servers keeps the cursor valid."""
+        return self._run(convert, *command, cursor, *options)
+
 
 def unchanged(reply: Reply) -> Any:
     """Return the reply as the server sent it."""

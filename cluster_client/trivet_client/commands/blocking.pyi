@@ -59,6 +59,11 @@ class _CommandRunner(ABC, Generic[V], metaclass=ABCMeta):
     def _run(self, convert: Callable[[Reply], T], *arguments: Argument) -> T:
         """Run or queue one command. Its result is the reply after `convert`."""
 
+    def _run_scan(
+        self, convert: Callable[[Reply], T], command: tuple[Argument, ...], cursor: Argument, *options: Argument
+    ) -> T:
+        """Like _run(), for a step of a scan. A subclass that talks to servers keeps the cursor valid."""
+
 class _AclCommands(_CommandRunner[V], metaclass=ABCMeta):
     """The subcommands of ACL that change nothing."""
 

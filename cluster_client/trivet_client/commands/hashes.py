@@ -137,7 +137,7 @@ class HashCommands(CommandRunner[V]):
         `no_values` leaves their values out. Redis has that since 7.4.
         """
         options = option("MATCH", match) + option("COUNT", count) + flag("NOVALUES", no_values)
-        return self._run(as_scan_step if no_values else _scan_step, "HSCAN", key, cursor, *options)
+        return self._run_scan(as_scan_step if no_values else _scan_step, ("HSCAN", key), cursor, *options)
 
 
 def fields_and_values(

@@ -111,7 +111,7 @@ class SetCommands(CommandRunner[V]):
         self, key: Key, cursor: int = 0, match: Key | None = None, count: int | None = None
     ) -> Result[tuple[int, list[V]]]:
         """SSCAN: return the next cursor, which is 0 at the end, and some members. See also sscan_iter()."""
-        return self._run(_scan_step, "SSCAN", key, cursor, *option("MATCH", match), *option("COUNT", count))
+        return self._run_scan(_scan_step, ("SSCAN", key), cursor, *option("MATCH", match), *option("COUNT", count))
 
 
 def _scan_step(reply: Reply) -> tuple[int, list[Any]]:

@@ -510,7 +510,7 @@ class SortedSetCommands(CommandRunner[V]):
         `no_scores` leaves their scores out. Valkey has that since 8.0.
         """
         options = option("MATCH", match) + option("COUNT", count) + flag("NOSCORES", no_scores)
-        return self._run(as_scan_step if no_scores else _scan_step, "ZSCAN", key, cursor, *options)
+        return self._run_scan(as_scan_step if no_scores else _scan_step, ("ZSCAN", key), cursor, *options)
 
     def _run_for_members(self, withscores: bool, *arguments: Argument) -> Result[Any]:
         if withscores:

@@ -1,12 +1,6 @@
-"""Runs the commands of one connection that leave no state on it, and keeps their cursors valid.
-
-A cursor of SSCAN, HSCAN or ZSCAN is valid only in the process that made it. After a failover or the move of a slot,
-another process would accept it, and skip elements. So the cursor that redis-py gets carries a mark of that process in
-its lowest bits. If another process answers, the reply is an empty page with a cursor that starts the scan again.
-"""
+"""Runs the commands of one connection that leave no state on it, and keeps their cursors valid (scan_marks.py)."""
 
 import re
-import zlib
 from collections.abc import Sequence
 from functools import cached_property
 from typing import Any, Final, cast
@@ -15,7 +9,6 @@ from attrs import evolve
 
 from trivet_client.core.batch import Policy
 from trivet_client.core.calls import Call, TransactionCall
-from trivet_client.core.link import Link
 from trivet_client.dispatcher import Dispatcher
 from trivet_client.errors import ClusterUnavailable, ConnectionLost, ServerError
 from trivet_client.redis_py.plans import Plan, Words, plan_commands
@@ -23,11 +16,11 @@ from trivet_client.redis_py.prefixes import FROM_KEYS, KeyPrefix
 from trivet_client.redis_py.replies import check_outcomes
 from trivet_client.redis_py.settings import Settings
 from trivet_client.redis_py.sources import shared_dispatcher
-from trivet_client.scans import Scan, run_id_behind, scan_keys, scan_shard
+from trivet_client.scan_marks import with_mark, without_mark
+from trivet_client.scans import Scan, scan_keys, scan_shard
 from trivet_wire.reply_reader import Reply
 
-_SCANS_OF_A_KEY: Final = frozenset({b"SSCAN", b"HSCAN", b"ZSCAN"})
-_MARKS: Final = 1 << 24
+_CURSOR_POSITIONS: Final = {b"SCAN": 1, b"SSCAN": 2, b"HSCAN": 2, b"ZSCAN": 2}
 # The keys that a step of a scan for a prefix looks at. Most of them may have other prefixes.
 _STEP_KEYS: Final = 1000
 
@@ -47,7 +40,6 @@ class Runner:
         self.dispatcher = shared.with_policy(policy)
         self._shared = shared
         self._policy = policy
-        self._latest_mark: tuple[Link | None, int] = None, 1
 
     @cached_property
     def on_primaries(self) -> Dispatcher:
@@ -67,7 +59,7 @@ class Runner:
         return await self.replies(commands, plans)
 
     async def plan(self, commands: Sequence[Words], dispatcher: Dispatcher, in_transaction: bool = False) -> list[Plan]:
-        commands = [_without_mark(words) if words[0].upper() in _SCANS_OF_A_KEY else words for words in commands]
+        commands = [_without_mark(words) if words[0].upper() in _CURSOR_POSITIONS else words for words in commands]
         planner = plan_commands if self.settings.prefix is None else self.settings.prefix.plan_commands
         steps = planner(cast(Any, dispatcher), commands, self.settings.splits_transactions, in_transaction)
         result = None
@@ -84,8 +76,8 @@ class Runner:
         replies = []
         for words, plan in zip(commands, plans, strict=True):
             reply = plan.reply()
-            if type(reply) is list and words[0].upper() in _SCANS_OF_A_KEY:
-                reply = await self._with_mark(words[2], reply, plan.calls[0])
+            if type(reply) is list and (position := _CURSOR_POSITIONS.get(words[0].upper())):
+                reply = await with_mark(self.dispatcher, words[position], reply, plan.calls[0])
             replies.append(reply)
         return replies
 
@@ -101,8 +93,11 @@ class Runner:
             page = await scan.next_page()
             cursor = b"0" if scan.is_done else b"1"
         elif prefix is not None and slot is not None:
-            step = TransactionCall([calls.call((*words[:2], *options)), prefix.anchor(calls)], slot)
-            cursor, page = _checked((await self.dispatcher.reply(step))[0])
+            step = TransactionCall(
+                [calls.call((words[0], without_mark(words[1]), *options)), prefix.anchor(calls)], slot
+            )
+            reply = _checked((await self.dispatcher.reply(step))[0])
+            cursor, page = await with_mark(self.dispatcher, words[1], reply, step)
         else:
             cursor, page = await scan_shard(self.dispatcher, words[1], tuple(options))
         return [cursor, page if prefix is None else prefix.removed(page)]
@@ -142,25 +137,6 @@ class Runner:
                 raise ConnectionLost(f"some keys have been deleted, but {error}") from None
             raise
 
-    async def _with_mark(self, given: bytes, reply: list[Reply], call: Call) -> Reply:
-        next_cursor, page = int(reply[0]), reply[1]
-        cursor, given_mark = divmod(int(given), _MARKS) if given.isdigit() else (0, 0)
-        if not cursor and not next_cursor:
-            return reply
-        mark = await self._mark_of(call)
-        if cursor and mark != given_mark:
-            return [b"%d" % mark, []]
-        return [b"%d" % (next_cursor * _MARKS + mark if next_cursor else 0), page]
-
-    async def _mark_of(self, call: Call) -> int:
-        """Return a number above 0 for the process that has answered, or for its address if the server refuses INFO."""
-        link, mark = self._latest_mark
-        if call.link is not link:
-            process = await run_id_behind(self.dispatcher, call) or str(call.sent_to)
-            mark = zlib.crc32(process.encode()) % (_MARKS - 1) + 1
-            self._latest_mark = call.link, mark
-        return mark
-
 
 def _scan_for(pattern: bytes, prefix: KeyPrefix, shared: Dispatcher) -> Scan[bytes]:
     return scan_keys(shared, [b"MATCH", pattern, b"COUNT", _STEP_KEYS], list, prefix.slot)
@@ -173,6 +149,5 @@ def _checked(reply: Reply) -> Reply:
 
 
 def _without_mark(words: Words) -> Words:
-    if len(words) < 3 or not words[2].isdigit():
-        return words
-    return [*words[:2], b"%d" % (int(words[2]) // _MARKS), *words[3:]]
+    position = _CURSOR_POSITIONS[words[0].upper()]
+    return [without_mark(word) if index == position else word for index, word in enumerate(words)]

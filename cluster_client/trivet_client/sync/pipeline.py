@@ -18,6 +18,7 @@ from trivet_client.errors import WatchError, server_error
 from trivet_client.porting import advise, as_in_redis_py
 from trivet_client.promise import Promise
 from trivet_client.sync.dispatcher import Dispatcher
+from trivet_client.sync.scan_marks import with_mark, without_mark
 from trivet_client.sync.scripts import Script
 from trivet_wire.reply_reader import ErrorReply, Reply
 
@@ -41,6 +42,8 @@ class Pipeline(QueuedCommands[V]):
         # The commands whose keys the client must first ask a server for.
         self._undescribed: list[Promise[Any]] = []
         self._wait: Promise[Any] | None = None
+        # The steps of scans, each with its caller's cursor.
+        self._scans: list[tuple[Call, Argument]] = []
 
     def __enter__(self) -> Self:
         return self
@@ -54,7 +57,7 @@ class Pipeline(QueuedCommands[V]):
 
     def reset(self) -> None:
         """Discard the queued commands."""
-        self._promises, self._undescribed, self._wait = [], [], None
+        self._promises, self._undescribed, self._wait, self._scans = [], [], None, []
 
     def command(self, *arguments: Argument) -> Promise[Any]:
         """Queue any command. Its reply is not converted. Raises CrossSlotError."""
@@ -104,7 +107,7 @@ class Pipeline(QueuedCommands[V]):
         With `raise_on_error`, raise the first error after all replies have arrived. Without, errors are among the
         replies. The error of a whole transaction, such as WatchError, is always raised.
         """
-        promises, undescribed, wait = self._promises, self._undescribed, self._wait
+        promises, undescribed, wait, scans = self._promises, self._undescribed, self._wait, self._scans
         self.reset()
         for promise in undescribed:
             self._dispatcher.learn(promise.call.arguments[0])
@@ -114,6 +117,9 @@ class Pipeline(QueuedCommands[V]):
             return []
         self._dispatcher.run(calls)
         failure = _unpack(calls[0]) if isinstance(calls[0], TransactionCall) else None
+        for step, cursor in scans:
+            carrier = calls[0] if self._is_transaction else step
+            step.outcome = with_mark(self._dispatcher, cursor, step.outcome, carrier)
         if wait is not None:
             promises.append(wait)
         results = [promise.set_outcome(promise.call.outcome) for promise in promises]
@@ -143,6 +149,13 @@ class Pipeline(QueuedCommands[V]):
             convert = self._decode if convert is unchanged else partial(_decode_and_convert, self._decode, convert)
         promise = Promise(call, convert)
         self._promises.append(promise)
+        return promise
+
+    def _run_scan(
+        self, convert: Callable[[Reply], T], command: tuple[Argument, ...], cursor: Argument, *options: Argument
+    ) -> Promise[T]:
+        promise = self._run(convert, *command, without_mark(cursor), *options)
+        self._scans.append((promise.call, cursor))
         return promise
 
 

@@ -11,6 +11,7 @@ from trivet_client.errors import CrossSlotError
 from trivet_client.porting import as_in_redis_py
 from trivet_client.routes import cursor_slot
 from trivet_client.sync.dispatcher import Dispatcher
+from trivet_client.sync.scan_marks import with_mark, without_mark
 from trivet_wire.reply_reader import Reply
 
 T = TypeVar("T")
@@ -51,6 +52,13 @@ class Runner(BlockingCommands[V]):
         if self._decode is unchanged or call.is_binary:
             return convert(call.reply())
         return convert(self._decode(call.reply()))
+
+    def _run_scan(
+        self, convert: Callable[[Reply], T], command: tuple[Argument, ...], cursor: Argument, *options: Argument
+    ) -> T:
+        call = self._dispatcher.calls.call((*command, without_mark(cursor), *options))
+        reply = self._dispatcher.reply(call)
+        return convert(self._decode(with_mark(self._dispatcher, cursor, reply, call)))
 
     def _run_across_slots(self, arguments: tuple[Argument, ...], error: CrossSlotError) -> Reply:
         raise error

@@ -102,6 +102,14 @@ class Transaction(Runner[V]):
         self._queue._run(convert, *arguments)
         return cast(T, self)
 
+    def _run_scan(
+        self, convert: Callable[[Reply], T], command: tuple[Argument, ...], cursor: Argument, *options: Argument
+    ) -> T:
+        if not self._is_queued((*command, cursor)):
+            return super()._run_scan(convert, command, cursor, *options)
+        self._queue._run_scan(convert, command, cursor, *options)
+        return cast(T, self)
+
     def _is_queued(self, arguments: tuple[Argument, ...]) -> bool:
         if self._handle is None:
             return False

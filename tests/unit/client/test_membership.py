@@ -89,6 +89,13 @@ def test_neither_topologies_nor_redirections_lead_to_another_cluster(site, keeps
     assert site.changes_of_cluster() == 0
 
 
+@pytest.mark.xfail(strict=True, reason="a request does not name the cluster that it is meant for")
+def test_a_node_gets_no_write_in_another_cluster_before_the_next_search(site):
+    site.form(b"ours", 2, 3)
+    site.form(b"other", 1, 8, 9)
+    assert site.write() == b"ours"
+
+
 def test_one_known_node_is_enough_also_in_another_event_loop(site):
     let_first_node_change_sides(site)
     site.damage(HUNG, 3)
