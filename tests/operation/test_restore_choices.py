@@ -6,6 +6,7 @@ import signal
 import threading
 import time
 
+import attrs
 import pytest
 import redis
 import trio
@@ -19,6 +20,7 @@ from trivet_deploy.admin.backup.layout import ALL_SLOTS, Primary, Servers
 from trivet_deploy.admin.backup.loading import Loader
 from trivet_deploy.admin.backup.outcomes import Outcomes
 from trivet_deploy.admin.backup.reporting import TemporaryError
+from trivet_deploy.admin.backup.restoring import Restore
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import info_fields
@@ -281,6 +283,53 @@ def test_the_counts_are_true_after_a_failover(tmp_path, monkeypatch):
         assert output.startswith("Restored 8,998 keys and 0 function libraries. Kept 2 keys")
         assert "old values: 'key:2', 'key:5'.\n1 of them were restored before a retry" in output
         assert replica.call("DBSIZE") == 9000
+
+
+@pytest.mark.parametrize("change", ["slots", "synchronous failover"])
+def test_a_further_attempt_leaves_out_what_was_deleted_meanwhile(server, monkeypatch, change):
+    read, attempt = Servers.confirm, Restore.attempt
+
+    async def begin_with_another_layout(job, layout):
+        if job.has_begun:
+            return await attempt(job, layout)
+        info = layout[0].info | {"replication_mode": "sync"}
+        differences = {"epoch": 9} if change == "slots" else {"run_id": "former", "info": info}
+        return await attempt(job, [attrs.evolve(layout[0], **differences)])
+
+    async def delete_and_fail(_servers, _layout):
+        monkeypatch.setattr(Servers, "confirm", read)
+        assert send(server, "DEL restored kept") == [2]
+        raise TemporaryError("the layout has changed")
+
+    send(server, "MSET restored old kept old stays old")
+    file = save(server)
+    send(server, "FLUSHALL", "SET kept new")
+    monkeypatch.setattr(Restore, "attempt", begin_with_another_layout)
+    monkeypatch.setattr(Servers, "confirm", delete_and_fail)
+    assert restore(server, file, "--missing").startswith("Restored 2 keys and 0 function libraries. Kept 1 keys")
+    assert server.call("KEYS", "*") == [b"stays"]
+
+
+@pytest.mark.parametrize(
+    "is_reply_lost",
+    [False, pytest.param(True, marks=pytest.mark.xfail(strict=True, reason="a restore asks for no receipts"))],
+)
+def test_a_key_of_the_last_batch_stays_deleted(server, monkeypatch, is_reply_lost):
+    finish = Loader.finish
+
+    async def delete_and_fail(loader, _replicas):
+        monkeypatch.setattr(Loader, "finish", finish)
+        wait_until(lambda: server.call("DEL", "a"), 60, "the batch has run")
+        if is_reply_lost:
+            loader.close()
+        raise TemporaryError("another primary has failed")
+
+    send(server, "MSET a old b old")
+    file = save(server)
+    send(server, "FLUSHALL")
+    monkeypatch.setattr(Loader, "finish", delete_and_fail)
+    restore(server, file, "--missing")
+    assert server.call("KEYS", "*") == [b"b"]
 
 
 def test_keys_whose_replies_were_lost_do_not_count_as_kept(server, monkeypatch):

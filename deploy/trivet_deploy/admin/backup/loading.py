@@ -11,6 +11,7 @@ refused keys are read, to tell the user which of them differ.
 
 import itertools
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import suppress
 from operator import itemgetter
 from typing import Final, TypeVar
 
@@ -22,7 +23,7 @@ from trivet_deploy.admin.backup.large_keys import LargeKeys, NotInPieces
 from trivet_deploy.admin.backup.layout import TRANSFER_TIMEOUT_S, Primary, open_for_transfer
 from trivet_deploy.admin.backup.outcomes import ACCEPTED, DIFFERS, REFUSED, REPLY_LOST, Event, Outcomes
 from trivet_deploy.admin.backup.pieces import is_large
-from trivet_deploy.admin.backup.reporting import errors_of, is_temporary, refusal
+from trivet_deploy.admin.backup.reporting import BackupError, errors_of, is_temporary, refusal
 from trivet_deploy.tables import quoted_key
 from trivet_node.persistence.back_lengths import is_short_by_version
 from trivet_node.persistence.dump import dump_value
@@ -37,6 +38,7 @@ _LIMITS: Final = EncodingLimits()
 REPLICAS_TIMEOUT_MS: Final = 30_000
 # For one batch. More would not help if the server closes the connection because of the batch.
 _CONNECTIONS_MAX: Final = 3
+_SETTLE_TIMEOUT_S: Final = 2.0
 
 T = TypeVar("T")
 
@@ -73,6 +75,9 @@ class Loader:
 
     async def send(self, records: list[Record]) -> None:
         """Take the batch `next_batch`. If it has keys, check the replies to the previous one, and send it."""
+        if self._outcomes is not None:
+            records, kept = self._outcomes.sort_out(self.next_batch, self.primary.slots, records)
+            await self._compare(kept)
         if self._large_keys is not None:
             records = [
                 each for each in records if not (is_large(each[2]) and await self._send_large(self._large_keys, each))
@@ -107,9 +112,15 @@ class Loader:
             raise
         self._note(ACCEPTED if is_written else REFUSED, self.next_batch, [record])
         if not is_written:
-            self._sent_batch, self._refused = self.next_batch, [record]
-            await self._on_connection(self._check_replies)
+            await self._compare([record])
         return True
+
+    async def _compare(self, kept: list[Record]) -> None:
+        """Note which of these keys of the batch `next_batch` have another value in the target."""
+        if kept:
+            await self._on_connection(self._check_replies)
+            self._sent_batch, self._refused = self.next_batch, kept
+            await self._on_connection(self._check_replies)
 
     async def finish(self, replicas: int) -> bool:
         """Check the replies to the last batch. Return whether so many replicas have acknowledged all keys in time."""
@@ -119,6 +130,12 @@ class Loader:
             return int(checked(await connection.call("WAIT", replicas, REPLICAS_TIMEOUT_MS))) >= replicas
 
         return await self._on_connection(wait)
+
+    async def settle(self) -> None:
+        """Take the replies that have arrived, before a close() after an error. Their keys then need no repetition."""
+        if self._connection is not None and self._outcomes is not None:
+            with trio.move_on_after(_SETTLE_TIMEOUT_S), suppress(BackupError), errors_of(self.primary.address):
+                await self._check_replies(self._connection)
 
     def close(self) -> None:
         self._note(REPLY_LOST, self._sent_batch, self._sent_records)
@@ -136,19 +153,24 @@ class Loader:
         if self._outcomes is None and replies.count(b"OK") == len(replies):
             self._is_answered = True
             return
-        accepted, refused = [], []
+        accepted, refused, failed = [], [], []
         for record, reply in zip(records, replies, strict=True):
             if reply == b"OK":
                 accepted.append(record)
             elif isinstance(reply, ErrorReply) and reply.code != "BUSYKEY":
-                raise refusal(f"{self.primary.address} refused the key {quoted_key(record[1])}", reply)
+                failed.append((record, reply))
             else:
                 refused.append(record)
-        self._is_answered = True
         if self._outcomes and records:
             self._note(ACCEPTED, self._sent_batch, accepted)
             self._note(REFUSED, self._sent_batch, refused)
-            self._sent, self._sent_records, self._refused = b"", [], refused
+            self._sent_records = [record for record, _ in failed]
+            self._sent = _requests(self._sent_records, self._writes)
+            self._refused += refused
+        if failed:
+            record, reply = failed[0]
+            raise refusal(f"{self.primary.address} refused the key {quoted_key(record[1])}", reply)
+        self._is_answered = True
         if self._refused:
             await connection.send(_requests(self._refused, _reads))
             pairs = zip(self._refused, await _replies(connection, self._refused), strict=True)
@@ -159,19 +181,21 @@ class Loader:
         """Return the result of `action`. If the connection ends, repeat it on a new one."""
         with errors_of(self.primary.address):
             for _ in range(_CONNECTIONS_MAX - 1):
-                try:
+                with suppress(OSError, trio.BrokenResourceError):
                     return await self._try(action)
-                except (OSError, trio.BrokenResourceError):
-                    self.close()
             return await self._try(action)
 
     async def _try(self, action: Callable[[Connection], Awaitable[T]]) -> T:
-        with trio.fail_after(TRANSFER_TIMEOUT_S):
-            if self._connection is None:
-                self._connection = await open_for_transfer(self.primary.address, self._options)
-                self._is_answered = False
-                await self._connection.send(self._sent)
-            return await action(self._connection)
+        try:
+            with trio.fail_after(TRANSFER_TIMEOUT_S):
+                if self._connection is None:
+                    self._connection = await open_for_transfer(self.primary.address, self._options)
+                    self._is_answered = False
+                    await self._connection.send(self._sent)
+                return await action(self._connection)
+        except BaseException:
+            self.close()
+            raise
 
     def _writes(self, records: Iterable[Record]) -> Iterator[bytes]:
         """Yield a request that writes each key. Payloads have the oldest RDB version that can hold their value."""

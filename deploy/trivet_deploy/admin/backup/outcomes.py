@@ -1,8 +1,9 @@
 """What has become of each key of a restore with `--missing`, over all its attempts. No I/O.
 
 After a failover or a lost reply, keys are sent again, and the target refuses those that the restore itself has written.
-So a refusal alone does not tell that the target had a key before. To remember the earlier replies in little memory,
-a key is noted as its hash, which only needs to be unique within a batch.
+So a refusal alone does not tell that the target had a key before. A key with an answer is sent again only if its
+primary may have lost it, because an application can have deleted it since. To remember the earlier replies in little
+memory, a key is noted as its hash, which only needs to be unique within a batch.
 """
 
 from array import array
@@ -46,6 +47,20 @@ class Outcomes:
         self.differing: set[tuple[int, bytes]] = set()
         # For each batch, oldest first: the slots of a primary, a state, and the keys that have got that state.
         self._notes: defaultdict[int, list[tuple[int, State, array[int]]]] = defaultdict(list)
+        # The slots of primaries that may have lost acknowledged writes.
+        self.doubted_slots = 0
+
+    def sort_out(self, batch: int, slots: int, records: list[Record]) -> tuple[list[Record], list[Record]]:
+        """Return the keys of a batch that must be written, and those that the target has kept, to compare them."""
+        states: dict[int, State] = {}
+        for earlier_slots, state, hashes in self._notes[batch]:
+            if earlier_slots & slots:
+                states |= dict.fromkeys(hashes, State.UNANSWERED if earlier_slots & self.doubted_slots else state)
+        if not states:
+            return records, []
+        found = [(record, states.get(hash(_NAME(record)), State.UNANSWERED)) for record in records]
+        unanswered = [record for record, state in found if state is State.UNANSWERED]
+        return unanswered, [record for record, state in found if state is State.KEPT]
 
     def note(self, event: Event, batch: int, slots: int, records: list[Record]) -> None:
         """Note an event for some keys of a batch, at the primary that has `slots`."""

@@ -29,6 +29,7 @@ from trivet_deploy.admin.backup.manifest import verify_backup
 from trivet_deploy.admin.backup.outcomes import Outcomes, State
 from trivet_deploy.admin.backup.preview import Preview
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError
+from trivet_deploy.model.info import SYNC
 from trivet_node.persistence.dump import dump_value
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiring_hash import ExpiringHash
@@ -170,12 +171,19 @@ class Restore:
         if not self.has_begun:
             await self.check(layout)
             self.has_begun = True
+        for loader in self._loaders:
+            if not _has_kept_its_writes(loader.primary, layout):
+                self.outcomes.doubted_slots |= loader.primary.slots
         self._loaders = [self._loader_for(primary) for primary in layout]
         # A server that has evicted the draft of a large key would do so at each attempt.
         self._require_no_evictions(layout)
         try:
             await self._prepare(layout)
             restored = await self._send_keys(layout)
+        except TemporaryError:
+            for loader in self._loaders:
+                await loader.settle()
+            raise
         finally:
             for loader in self._loaders:
                 loader.close()
@@ -261,6 +269,13 @@ class Restore:
                     await loader.send(records)
             await trio.lowlevel.checkpoint()
         return keys
+
+
+def _has_kept_its_writes(former: Primary, layout: list[Primary]) -> bool:
+    """Return whether the present primaries surely have all that `former` has acknowledged."""
+    return former.info.get("replication_mode") == SYNC or any(
+        (each.run_id, each.info["master_replid"]) == (former.run_id, former.info["master_replid"]) for each in layout
+    )
 
 
 def _owner(layout: list[Primary], key: bytes) -> Address:
