@@ -28,11 +28,14 @@ _RETRY_S: Final = 1.0
     "--listen", default=_DEFAULT_ADDRESS, show_default=True, metavar="HOST:PORT", help="Where to serve the metrics."
 )
 @click.option("--hotkeys", is_flag=True, help="Show the most used keys on the page, and alone at /hotkeys.")
+@click.option("--public-pages", is_flag=True, help="Show the pages to other machines too, not only /metrics.")
 @click.option(
     "--proxy", "proxies", multiple=True, metavar="HOST:PORT", help="Also serve the metrics of this proxy. Repeatable."
 )
 @ignore_option
-def metrics(*, listen: str, hotkeys: bool, proxies: tuple[str, ...], ignored: tuple[str, ...], **common: Any) -> None:
+def metrics(
+    *, listen: str, hotkeys: bool, public_pages: bool, proxies: tuple[str, ...], ignored: tuple[str, ...], **common: Any
+) -> None:
     """Serve metrics of a whole cluster for Prometheus, and a page for people, until Ctrl-C.
 
     HOST:PORT is any node or sentinel of the cluster. Without it, serve those of a cluster of `trivet up`.
@@ -40,12 +43,14 @@ def metrics(*, listen: str, hotkeys: bool, proxies: tuple[str, ...], ignored: tu
     target, address = choose_target(**common), address_of(listen)
     target = attrs.evolve(target, proxies=tuple(dict.fromkeys((*target.proxies, *map(address_of, proxies)))))
     try:
-        trio.run(_run_until_signal, target, address, hotkeys, ignored)
+        trio.run(_run_until_signal, target, address, hotkeys, public_pages, ignored)
     except SERVER_ERRORS as error:
         raise click.ClickException(describe(error)) from error
 
 
-async def _run_until_signal(target: Target, address: Address, hotkeys: bool, ignored: tuple[str, ...]) -> None:
+async def _run_until_signal(
+    target: Target, address: Address, hotkeys: bool, is_public: bool, ignored: tuple[str, ...]
+) -> None:
     with unwrap_group(*SERVER_ERRORS):
         async with (
             until_signal(),
@@ -53,7 +58,7 @@ async def _run_until_signal(target: Target, address: Address, hotkeys: bool, ign
             trio.open_nursery() as nursery,
         ):
             sample = await _first_sample(monitor)
-            site = Site(monitor, target.options if hotkeys else None, ignored)
+            site = Site(monitor, target.options if hotkeys else None, ignored, is_public=is_public)
             listening = await nursery.start(site.serve, address)
             echo(
                 f"{len(sample.nodes)} nodes and {len(sample.sentinels)} sentinels: "

@@ -24,7 +24,7 @@ from trivet_deploy.admin.monitoring.report import findings_view, status, summary
 from trivet_deploy.admin.monitoring.views import View, failovers_view
 from trivet_deploy.model.health import check
 from trivet_deploy.model.sample import FleetSample
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import Address, is_loopback
 from trivet_wire.slots import SLOT_COUNT
 
 _LOG: Final = logging.getLogger(__name__)
@@ -52,6 +52,11 @@ class Page:
 
 
 _FAILED: Final = Page(b"the page has failed; see the output of trivet metrics\n", "text/plain", 500)
+_CLOSED: Final = Page(
+    b"other machines get only /metrics. Use a tunnel to this port, or start trivet metrics with --public-pages\n",
+    "text/plain",
+    403,
+)
 
 
 class _Sampled(Collector):
@@ -64,9 +69,20 @@ class _Sampled(Collector):
 
 
 class Site:
-    """The pages. They show names of keys only if `hot_keys` has options for connections. `ignored` are rules."""
+    """The pages. They show names of keys only if `hot_keys` has options for connections. `ignored` are rules.
 
-    def __init__(self, monitor: Monitor, hot_keys: Options | None = None, ignored: Collection[str] = ()) -> None:
+    There is no login, and the pages for people can name users and keys. So other machines get them only if `is_public`.
+    """
+
+    def __init__(
+        self,
+        monitor: Monitor,
+        hot_keys: Options | None = None,
+        ignored: Collection[str] = (),
+        *,
+        is_public: bool = False,
+    ) -> None:
+        self._is_public = is_public
         self._ignored = ignored
         self._monitor = monitor
         self._hot_keys = hot_keys
@@ -88,14 +104,16 @@ class Site:
         """Answer one request."""
         connection = h11.Connection(h11.SERVER)
         try:
+            is_trusted = self._is_public or is_loopback(stream.socket.getpeername()[0])
             with trio.fail_after(_REQUEST_TIMEOUT_S):
                 request = await _receive_request(connection, stream)
-            page = await self._answer_or_fail(request)
+            is_open = is_trusted or request.target.partition(b"?")[0] == b"/metrics"
+            page = await self._answer_or_fail(request) if is_open else _CLOSED
             headers = {"Content-Type": page.content_type, "Content-Length": str(len(page.body)), "Connection": "close"}
             response = h11.Response(status_code=page.status, headers=list(headers.items()))
             for event in (response, h11.Data(page.body), h11.EndOfMessage()):
                 await stream.send_all(connection.send(event) or b"")
-        except (h11.ProtocolError, trio.BrokenResourceError, trio.TooSlowError):
+        except (OSError, h11.ProtocolError, trio.BrokenResourceError, trio.TooSlowError):
             # The client is gone, or does not speak HTTP.
             pass
         finally:

@@ -1,10 +1,12 @@
 """`trivet up --bind '*'`, and a client on another machine."""
 
 import subprocess
+import sys
 
 import pytest
 
 from tests.support.namespaces import ADDRESSES, TRIVET, two_hosts
+from tests.support.processes import wait_until
 
 pytestmark = [pytest.mark.long, pytest.mark.needs("unshare", "nsenter", "mount", "ip", "timeout", "redis-server")]
 
@@ -31,3 +33,24 @@ def test_other_machines_get_in_only_with_the_password_or_an_explicit_setting(tmp
             assert replies() == {"OK"}
         finally:
             own.run(*trivet, "down", check=False)
+
+
+@pytest.mark.parametrize(("options", "status"), [((), "403"), (("--public-pages",), "200")])
+def test_other_machines_get_the_metrics_but_no_page(tmp_path, options, status):
+    def get(host, address, path):
+        fetch = (
+            f"import http.client; web = http.client.HTTPConnection({address!r}, 9121); "
+            f"web.request('GET', {path!r}); print(web.getresponse().status)"
+        )
+        return host.run(sys.executable, "-c", fetch, check=False).strip()
+
+    with two_hosts(tmp_path) as (own, other):
+        trivet = ("env", f"XDG_STATE_HOME={tmp_path}/state", *TRIVET)
+        own.run(*trivet, "up", "--detach", "--no-cluster", "--replicas=0", "--sentinels=0")
+        with subprocess.Popen([*own.enter, *trivet, "metrics", "--listen", "0.0.0.0:9121", *options]) as exporter:
+            try:
+                wait_until(lambda: get(own, "127.0.0.1", "/") == "200", 60, "the page is served")
+                assert [get(other, ADDRESSES["host-a"], path) for path in ("/metrics", "/")] == ["200", status]
+            finally:
+                exporter.terminate()
+                own.run(*trivet, "down", check=False)
