@@ -16,6 +16,7 @@ from trivet_node.persistence.dump import dump_value
 from trivet_node.persistence.rdb_streams import depends_on_reader
 from trivet_node.server.connections.notifications import GENERIC, notify
 from trivet_node.server.drivers import ANSWERED, NOT_CONNECTED, NOT_READ, NOT_WRITTEN, MigrateResult
+from trivet_node.server.scripting.running import gateway_of
 from trivet_node.server.slot_migration import fencing
 from trivet_node.server.state import Server
 from trivet_node.values.expiry_times import NO_EXPIRY
@@ -84,6 +85,10 @@ class MigrateOptions:
 
 def migrate(server: Server, client: Client, arguments: list[bytes]) -> None:
     """MIGRATE host port key|"" db timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password] [KEYS key ...]."""
+    caller = gateway_of(server).caller if server.scripts.is_running() else None
+    if caller is not None and caller.numbering is not None:
+        # After a failover the script can run again, although the target has its key already.
+        raise CommandError(b"ERR This client may repeat a script after a failover, so send MIGRATE outside the script")
     options = MigrateOptions(arguments)
     keys: list[bytes] = []
     values: list[object] = []

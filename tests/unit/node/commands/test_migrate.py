@@ -36,6 +36,17 @@ def node() -> MigratingNode:
     return MigratingNode()
 
 
+def test_a_script_that_its_client_may_repeat_moves_no_key(node: MigratingNode) -> None:
+    node.host.migrate_result = MigrateResult(ANSWERED, [b"+OK", b"+OK"])
+    request = "EVAL", "return redis.call('MIGRATE', 'there', 7000, KEYS[1], 0, 100)", 1, "a"
+    with_session = node.connect()
+    with_session.run("RECEIPTS OPEN")
+    assert "send MIGRATE outside the script" in str(with_session.call(*request))
+    assert node.sent() == []
+    assert with_session.run("MIGRATE there 7000 b 0 100") == b"OK"
+    assert (node.call(*request), node.keys()) == (b"OK", [b"c"])
+
+
 def test_a_key_moves(node: MigratingNode) -> None:
     payload = node.call("DUMP", "a")
     assert node.migrate([b"+OK", b"+OK"], "a", 3, 500) == b"OK"
