@@ -2,7 +2,7 @@
 
 With `appendfsync always` or synchronous replication, no client may see a write that a crash could take back. The node
 cannot undo such writes. So it closes the clients that have seen them, refuses further writes, and refuses reads of
-their keys. It serves all other reads, also those that name no key and so can show these writes, such as SCAN.
+their keys, and those that find keys by themselves, such as SCAN. It serves all other reads.
 """
 
 from typing import Final, final
@@ -48,6 +48,10 @@ class UnsavedWrites:
 
     def forget_offsets(self) -> None:
         self.stored_offset = self.safe_offset = -1
+
+    def exist(self) -> bool:
+        """A disk can also fail a trial, with no write waiting."""
+        return bool(self.reason) and (self._lines is None or any(self._lines))
 
     def may_have_changed(self, key: bytes) -> bool:
         return self._lines is None or key.split(b"\r\n", 1)[0][:_LINE_MAX_BYTES] in self._lines

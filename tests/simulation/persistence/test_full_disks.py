@@ -40,6 +40,21 @@ def test_a_script_cannot_read_an_unsaved_key_that_it_has_not_declared(node):
     assert [node.call("EVAL", script, 0, key) for key in ("kept", "changed")] == [b"1", FULL]
 
 
+@pytest.mark.parametrize("read", ["SCAN 0", "KEYS *", "DBSIZE", "RANDOMKEY", "SORT_RO list GET *", "FT.SEARCH index *"])
+def test_a_read_that_finds_its_own_keys_waits_for_the_disk(node, read):
+    node.storage.write_error = 0
+    node.run("FT.CREATE index SCHEMA field TAG")
+    queuer = node.connect()
+    assert queuer.run_all(f"MULTI\r\n{read}") == [b"OK", b"QUEUED"]
+    node.storage.write_error = errno.ENOSPC
+    node.connect().send_request("HSET", "new", "field", VALUE)
+    assert node.run(read) == FULL
+    assert FULL in str(queuer.run("EXEC"))
+    node.storage.write_error = 0
+    node.world.run(1500)
+    assert node.run(read) != FULL
+
+
 def test_writes_go_on_when_the_disk_has_room(node):
     node.connect().send_request("SET", "changed", VALUE)
     node.storage.write_error = 0
@@ -96,6 +111,22 @@ def test_a_shard_on_one_full_disk_serves_reads(simulate, shards, mode, first):
     system.wait_until_whole()
     (primary,) = [each for each in system.shards[0] if each.is_primary]
     assert system.call(primary, "INCR", "{b}kept") == 2
+
+
+@pytest.mark.long
+def test_a_search_on_another_shard_shows_no_unsaved_write(simulate):
+    system = simulate(Deployment(shards=3, replicas=0, sentinels=0, mode="async", appendfsync="always"))
+    full, other = system.shards[0][0], system.shards[1][0]
+    demand(system, other, "FT.CREATE", "index", "SCHEMA", "field", "TAG")
+    system.world.run(1000)
+    fill([full])
+    system.ask(full, "HSET", "{b}new", "field", VALUE)
+    system.world.run(100)
+    search = "FT.SEARCH", "index", "*", "NOCONTENT"
+    assert "MISCONF" in str(system.call(other, *search, limit_ms=60_000))
+    fill([full], 0)
+    system.world.run(2000)
+    assert system.call(other, *search) == [1, b"{b}new"]
 
 
 @pytest.mark.long

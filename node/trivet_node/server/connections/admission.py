@@ -26,6 +26,7 @@ from trivet_node.cluster.redirect import channel_redirection, database_refusal, 
 from trivet_node.command import (
     ALLOW_BUSY,
     DENYOOM,
+    FINDS_KEYS,
     LOADING,
     MAY_REPLICATE,
     NO_AUTH,
@@ -65,6 +66,7 @@ _SUBSCRIBER_COMMANDS: Final = frozenset(
 
 # Commands that a transaction may contain although it must not grow.
 _NEVER_QUEUED: Final = frozenset(["exec", "discard", "quit", "reset"])
+_COUNTING_KEYS: Final = frozenset(["dbsize", "cluster|countkeysinslot", "cluster|getkeysinslot"])
 _ENDED: Final = b"READONLY The session of this connection has ended, because the node has left its shard"
 
 
@@ -215,13 +217,22 @@ def _disk_error(server: Server, checks: i64) -> bytes:
 
 
 def refused_as_unsaved(server: Server, client: Client, command: Command, arguments: list[bytes]) -> bytes | None:
-    """Refuse what would show writes that no disk has: their keys, and their receipts."""
+    """Refuse what would show writes that no disk has: their keys, their receipts, and reads of unnamed keys."""
     unsaved = server.aof.unsaved
     if unsaved.reason and (
-        command.name == "receipts|resume" or any(map(unsaved.may_have_changed, keys_of(client, command, arguments)))
+        command.name == "receipts|resume"
+        or any(map(unsaved.may_have_changed, keys_of(client, command, arguments)))
+        or (unsaved.exist() and _reads_unnamed_keys(client, command))
     ):
         return errors.aof_not_written(unsaved.reason)
     return None
+
+
+def _reads_unnamed_keys(client: Client, command: Command) -> bool:
+    if command.name == "exec":
+        return any(_reads_unnamed_keys(client, queued.command) for queued in with_progress(client.queued))
+    # The commands of a script are checked one by one.
+    return (command.flags & FINDS_KEYS != 0 and not command.is_scripting) or command.name in _COUNTING_KEYS
 
 
 def refused_write(server: Server, checks: i64) -> bytes | None:

@@ -74,7 +74,8 @@ def hindrance(server: Server, state: ClusterState, is_write: bool) -> Later | No
     permitted_pauses = (NOTHING,) if is_write or server.keyspace.replicates_expiry else (NOTHING, WRITES)
     if server.pauses.kind not in permitted_pauses:
         return Later(b"has paused its clients")
-    refused = refused_write(server, server.checks) if is_write else None
+    # A search must not show the writes that the disk has refused.
+    refused = refused_write(server, server.checks) if is_write or server.aof.unsaved.exist() else None
     return None if refused is None else Later(b"refuses writes with " + refused.partition(b" ")[0])
 
 
