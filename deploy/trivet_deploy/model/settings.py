@@ -93,6 +93,8 @@ class Configuration:
         elif self.purpose is not Purpose.LOCAL:
             # These nodes hold data worth an undo, and are upgraded one by one. Local nodes all stop together.
             settings |= {"aof-history-seconds": 3600, "shutdown-on-sigterm": "failover"}
+        if self.purpose is Purpose.PRODUCTION:
+            settings["aclfile-auto-save"] = "yes"
         if password:
             settings |= {"requirepass": password, "masterauth": password}
         return settings | (self._cluster_settings(cluster_secret or password) if self.shape.is_cluster else {})

@@ -147,7 +147,7 @@ class Config:
     # Access control.
     requirepass: str = setting(_TEXT, "")
     aclfile: str = setting(_TEXT, "", mutable=False)
-    aclfile_auto_save: bool = setting(_YES_NO, False)
+    aclfile_auto_save: str = setting(Choice("aclfile", "yes", "no"), "aclfile")
     acl_pubsub_default: str = setting(Choice("allchannels", "resetchannels"), "resetchannels")
     acllog_max_len: int = setting(_LONG, 128)
     enable_protected_configs: str = setting(_LOCAL, "no", mutable=False)

@@ -175,7 +175,7 @@ def test_a_node_with_its_own_acl_file_or_included_users_gets_no_other(volume, tm
     for option in ("--include", "--aclfile"):
         node = Node(volume, option, str(tmp_path / "own"))
         assert node.users.log_in(b"app", b"word")
-        assert not node.config.aclfile_auto_save
+        assert node.config.aclfile_auto_save == "aclfile"
 
 
 def test_only_the_first_start_makes_a_replica(tmp_path):

@@ -42,7 +42,7 @@ class Backend(ABC):
     is_trivet = True
     has_own_network = False
     # The servers stand in for the user's Redis, so they have its defaults.
-    default_settings = "replication-mode async\nappendfsync everysec\n"
+    default_settings = "replication-mode async\nappendfsync everysec\naclfile-auto-save no\n"
     timeout_s = 30.0
     poll_interval_s = 0.01
 

@@ -21,6 +21,7 @@ from trivet_wire.config_text import config_line, config_lines, file_text, lines_
 from trivet_wire.process.files import replace_file, temporary_path
 
 _SECRET = "cluster-secret"
+_SAVES_USERS = ("aclfile-auto-save", "yes")
 _INHERITED = (_SECRET, "aof-history-", MODE_SETTING, "appendfsync")
 
 
@@ -54,11 +55,15 @@ def write_configuration(folder: Path, server: ServerPlan, plan: ClusterPlan) -> 
     if path.exists():
         directory = str(data_directory(folder, server))
         text = edited(path, lambda words: ["dir", directory] if words[0] == "dir" else words)
+        if isinstance(server, NodePlan) and _SAVES_USERS[0] not in _saved_settings(folder, server):
+            text = text.rstrip("\n") + "\n" + config_lines(_SAVES_USERS)
         if to_bytes(text) != path.read_bytes():
             replace_file(path, [to_bytes(text)])
         return
     if isinstance(server, NodePlan):
-        text = node_config(server, plan, path.parent) + config_lines(*_inherited_settings(folder, plan).items())
+        text = node_config(server, plan, path.parent) + config_lines(
+            _SAVES_USERS, *_inherited_settings(folder, plan).items()
+        )
     elif isinstance(server, ProxyPlan):
         text = proxy_config(server, path.parent)
     else:

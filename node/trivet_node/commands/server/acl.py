@@ -13,6 +13,10 @@ from trivet_wire.commands import acl as shared
 from trivet_wire.commands.acl import PASSWORD_DIGITS_MAX
 from trivet_wire.config_text import to_bytes
 
+_NOT_SAVED: Final = (
+    "ERR The change is in effect, but the %s file was not saved: %s. Make it writable, or set aclfile-auto-save no"
+)
+
 
 def setuser(server: Server, client: Client, arguments: list[bytes]) -> None:
     """ACL SETUSER username [rule ...]."""
@@ -59,9 +63,13 @@ def save(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def auto_save(server: Server) -> None:
-    """Save changed users if `aclfile-auto-save` is on. Raises CommandError, but the change stays in effect."""
-    if server.config.aclfile_auto_save and server.config.aclfile and (failure := _write_file(server)):
-        raise CommandError(to_bytes(f"ERR The change is in effect, but the ACL file was not saved: {failure}"))
+    """Save changed users as `aclfile-auto-save` asks. Raises CommandError, but the change stays in effect."""
+    config = server.config
+    if config.aclfile:
+        if config.aclfile_auto_save != "no" and (failure := _write_file(server)):
+            raise CommandError(to_bytes(_NOT_SAVED % ("ACL", failure)))
+    elif config.aclfile_auto_save == "yes" and config.config_file and (reason := server.drivers.config.rewrite_file()):
+        raise CommandError(to_bytes(_NOT_SAVED % ("configuration", reason)))
 
 
 def _write_file(server: Server) -> str | None:

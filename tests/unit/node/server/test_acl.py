@@ -87,8 +87,8 @@ def test_the_acl_file_is_read_and_written() -> None:
 
 @pytest.mark.parametrize("is_on", [True, False])
 @pytest.mark.parametrize("change", ["ACL SETUSER more on", "ACL DELUSER ops", "CONFIG SET requirepass word"])
-def test_only_auto_save_writes_each_change_of_users(change: str, is_on: bool) -> None:
-    node = TestNode(Config(aclfile="users.acl", aclfile_auto_save=is_on))
+def test_each_change_of_users_is_saved_by_default(change: str, is_on: bool) -> None:
+    node = TestNode(Config(aclfile="users.acl") if is_on else Config(aclfile="users.acl", aclfile_auto_save="no"))
     node.host.acl_file = before = b"user ops on nopass ~* &* +@all\n"
     load_configured_users(node.server)
     assert node.run(change) in (b"OK", 1)
@@ -96,7 +96,7 @@ def test_only_auto_save_writes_each_change_of_users(change: str, is_on: bool) ->
 
 
 def test_a_change_that_auto_save_cannot_write_gets_an_error() -> None:
-    node = TestNode(Config(aclfile="users.acl", aclfile_auto_save=True))
+    node = TestNode(Config(aclfile="users.acl"))
     node.host.acl_failure = "No space left on device"
     assert "in effect, but the ACL file was not saved: No space" in str(node.run("ACL SETUSER more"))
     assert b"more" in node.run("ACL USERS")
