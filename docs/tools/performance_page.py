@@ -201,6 +201,14 @@ def clients(results: Results) -> str:
     return _grid("CPU time in µs", results.figures("client_cpu_us"), median)
 
 
+def classes(results: Results) -> str:
+    rows = (
+        (use, _number(row["trivet"]), _number(row["redis-py"]), f"{row['trivet'] / row['redis-py']:.1f}")
+        for use, row in results.figures("classes_cpu_us").items()
+    )
+    return table(("CPU time in µs", "trivet_client.redis_py", "redis-py", "ratio"), rows)
+
+
 def outages(results: Results) -> str:
     return table(client_outages.HEADINGS, map(client_outages.cells, results.figures("outages")))
 
@@ -226,7 +234,7 @@ def documents(results: Results) -> str:
 def main(folder: Path) -> None:
     results, text = Results(folder), PAGE.read_text()
     of_nodes = (leading, libraries, documents, memory, all_data, delays, synchronous, large)
-    for make in (*of_nodes, clients, outages, embedded):
+    for make in (*of_nodes, clients, classes, outages, embedded):
         try:
             rows = make(results)
         except NoResult:
