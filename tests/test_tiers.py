@@ -151,7 +151,7 @@ def test_a_skipped_test_has_not_passed(monkeypatch, tmp_path):
 
 def test_an_area_is_a_word_in_the_path_or_the_name():
     assert tiers.is_in_area("proxy", "unit/proxy/test_tunnel.py")
-    assert tiers.is_in_area("proxy", "releases/test_proxies.py")
+    assert tiers.is_in_area("proxy", "support/proxies.py")
     assert tiers.is_in_area("proxy", "client/test_single.py", "test_behind_a_proxy")
     assert not tiers.is_in_area("proxy", "client/test_single.py", "test_proximity")
     assert not tiers.is_in_area("proxy", "unit/wire/test_slots.py")
