@@ -260,6 +260,8 @@ class Redis(redis.asyncio.Redis):
 
     It takes the arguments of redis-py, the names of `Options`, and `split_transactions`. With that option, a
     transaction with keys of several slots runs as one transaction for each slot. Without it, it raises an error.
+
+    `key_prefix` stands before each key at the server. With `db_as_prefix`, so does the number of the database.
     """
 
     def __init__(self, *values: Any, **arguments: Any) -> None:
