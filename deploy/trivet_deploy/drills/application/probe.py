@@ -21,7 +21,7 @@ import h11
 import httpx
 import trio
 
-from trivet_deploy.drills.application.masking import masked, secrets_in
+from trivet_deploy.drills.application.masking import masked
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import NO_RESPONSE, ApplicationRecord, Probe
 from trivet_wire.host.certificates import trusting_context
@@ -163,19 +163,13 @@ class Browser:
     def __init__(self, timeout_s: float, headers: Sequence[tuple[str, str]] = ()) -> None:
         self.received_cookies: set[str] = set()
         self._timeout_s = timeout_s
-        self._given = headers
         self._headers = {name.title(): value for name, value in headers if name.lower() != "cookie"}
         given = ";".join(value for name, value in headers if name.lower() == "cookie")
         # Headers are bytes, which Latin-1 keeps as they are.
         self._cookies = _Cookies(given.encode().decode("latin-1"))
 
     async def request(self, page: ProbedPage) -> Response:
-        """Return the response. Its error can quote the server, and so hides the secrets of the request."""
-        response = await self._attempt(page)
-        secrets = secrets_in(self._given, [page.url], [page.body]) if response.error else ()
-        return Response(response.status, masked(response.error, secrets))
-
-    async def _attempt(self, page: ProbedPage) -> Response:
+        """Return the response. Its error can quote the server, and so can contain a secret."""
         try:
             async with httpx.AsyncHTTPTransport(verify=_tls_context()) as transport:
                 with trio.fail_after(self._timeout_s):

@@ -164,8 +164,8 @@ async def test_a_probe_sends_its_method_and_body(nursery, text, headers, lines):
     assert set(lines) <= set(requests[0])
 
 
-async def test_an_error_that_quotes_a_secret_hides_it(nursery):
-    url, _ = await serve(nursery, b"HTTP/1.0 500 no sess:opensesame\r\nSet-Cookie: sid=new; Path=/\r\n\r\n")
-    browser = Browser(60, [("Authorization", "Bearer opensesame")])
-    assert await browser.request(ProbedPage(url)) == Response(500, "HTTP 500 no sess:***")
+async def test_the_cookies_of_an_error_are_noted_for_masking(nursery):
+    url, _ = await serve(nursery, b"HTTP/1.0 500 no\r\nSet-Cookie: sid=new; Path=/\r\n\r\n")
+    browser = Browser(60)
+    assert await browser.request(ProbedPage(url)) == Response(500, "HTTP 500 no")
     assert browser.received_cookies == {"sid=new"}

@@ -110,6 +110,17 @@ def drill():
     return Drill()
 
 
+def test_the_json_of_a_verdict_is_flat_and_has_the_same_keys_without_traffic(drill):
+    drill.connect(OLD, SET)
+    drill.fault()
+    drill.wait()
+    failed, passed = drill.findings().application.as_json(), findings_of().application.as_json()
+    assert list(failed) == list(passed)
+    assert (failed["cause"], failed["has_recovered"], failed["missing"][0]["name"]) == ("gave-up", False, "SET b")
+    assert "--may-end" in failed["remedy"]
+    assert (passed["remedy"], passed["has_recovered"], passed["missing"]) == (None, None, [])
+
+
 @pytest.mark.parametrize(
     ("before", "after", "cause"),
     [
