@@ -6,10 +6,10 @@ import hiredis
 import pytest
 import redis
 
-from tests.client.test_redis_py import DEADLINE_S, connect, next_message, one_node  # noqa: F401
 from tests.support.clusters import steady_cluster
 from tests.support.moving_slot import MovingSlot
 from tests.support.processes import HOST
+from tests.support.redis_py_classes import DEADLINE_S, connect, next_message, one_node  # noqa: F401
 from tests.support.samples import DATA_SAMPLES, commands_of
 from tests.support.tools import newer_server
 from trivet_client import redis_py

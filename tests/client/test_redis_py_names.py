@@ -13,9 +13,9 @@ import pytest
 import redis
 import redis.asyncio
 
-from tests.client.test_redis_py import DEADLINE_S, KEYS, one_node
 from tests.support.manual import examples
 from tests.support.processes import HOST, free_port, wait_until
+from tests.support.redis_py_classes import DEADLINE_S, KEYS, one_node
 from trivet_client import redis_py
 from trivet_client.redis_py import asyncio as async_redis_py
 
