@@ -77,6 +77,13 @@ ODD_PACKS: Final = [
             [head * depth + b"\1" for head in (b"\x91", b"\x81\1") for depth in (3999, 4000)],
         ),
         ("return select('#', struct.unpack(given, given))", [b"b" * count for count in (7996, 7997, 7998, 9000)]),
+        (
+            "local t, call = {}, redis.call for i = 1, 7999 do t[i] = i end call('DEL', 'l') "
+            "t[500] = loadstring('return ' .. given)() "
+            "return call('RPUSH', 'l', unpack(t)), redis.pcall('RPUSH', 'l', unpack(t, 1, 7998)), "
+            "pcall(call, 'GET', unpack(t, 1, 300)), call == redis.call, call('LRANGE', 'l', 498, 500)",
+            [b"0.5", b"'a'", b"{}", b"true"],
+        ),
         ("local n = -tonumber(given) return struct.pack('dfs', n, n, n), redis.sha1hex(n)", [b"0", b"-0", b"1"]),
     ],
     ids=lambda value: value if isinstance(value, str) else "",

@@ -326,4 +326,4 @@ do
   end
 end
 
-host.base = base
+host.base, host.pass_long_lists = base, guards.pass_long_lists

@@ -3,6 +3,8 @@
 local host = ...
 local find, match, sub, format, concat = string.find, string.match, string.sub, string.format, table.concat
 local unpack, type, tonumber, error, next, sort = unpack, type, tonumber, error, next, table.sort
+local getinfo, getlocal, setlocal, debug_metatable = debug.getinfo, debug.getlocal, debug.setlocal, debug.getmetatable
+local select, python_arguments = select, python.args
 
 local guards = {}
 
@@ -18,13 +20,58 @@ local function c_int(value)
   return (tonumber(format('%d', value)) % 2^32 + 2^31) % 2^32 - 2^31
 end
 
+-- lupa needs quadratic time for the arguments of a Python function, and refuses more than 7,997. So if a script unpacks
+-- a long list into a call such as redis.call(), the waiting function is exchanged for one that passes them as one object.
+-- Scripts do not get that one at once: `return redis.call(...)` would lose its line for errors, were it a Lua function.
+local LONG_LIST = 100
+local for_long_lists = {}
+
+-- The object has copies of the arguments, which Lua's collector cannot weigh. After an error it stays until the next call.
+local held
+
+local function release()
+  if held then debug_metatable(held).__gc(held) end
+  held = nil
+end
+
+function guards.pass_long_lists(body)
+  for_long_lists[body] = function(...)
+    local values = {...}
+    for index = 1, select('#', ...) do
+      local kind = type(values[index])
+      -- The error is the same for all other values, and Python must not keep a Lua table.
+      if kind ~= 'string' and kind ~= 'number' then return (body(false)) end
+    end
+    release()
+    host.lift_limit_if_near()
+    held = python_arguments(values)
+    host.enforce_limit()
+    local reply = body(held)
+    release()
+    return reply
+  end
+end
+
+-- Exchanges the functions that wait for their arguments in the caller of unpack().
+local function exchange_waiting_functions()
+  local caller = getinfo(3, 'l')
+  if not caller or caller.currentline < 0 then return end
+  for index = 1, RESULTS_MAX do
+    local name, value = getlocal(3, index)
+    if not name then return end
+    if name == '(*temporary)' and for_long_lists[value] then setlocal(3, index, for_long_lists[value]) end
+  end
+end
+
 -- The number of results overflows in C if the range begins below 1 and is very long.
 function guards.unpack(...)
   local list, first, last = ...
-  if first and type(list) == 'table' then
+  if type(list) ~= 'table' then return unpack(...) end
+  if first then
     first, last = c_int(first), c_int(last == nil and #list or last)
     if first and last and last - first > RESULTS_MAX then error('too many results to unpack') end
   end
+  if (first and last and last - first or #list) > LONG_LIST then exchange_waiting_functions() end
   return unpack(...)
 end
 

@@ -26,7 +26,8 @@ if string.format('%d', 2^32) ~= '4294967296' then string.format, tonumber = host
 
 -- Each step of the collector is a whole cycle. Lua takes only one step for an allocation, however large that is. With small
 -- steps, a script that makes long strings would reach the limit on memory with its garbage before the hook runs.
-collectgarbage('setstepmul', 0)
+local WHOLE_CYCLES, SMALL_STEPS = 0, 200
+collectgarbage('setstepmul', WHOLE_CYCLES)
 
 ---------------------------------------------------------------- readonly tables
 
@@ -214,6 +215,8 @@ json_instance(base.cjson, 1)
 base.cmsgpack.pack = pack
 base.struct.pack = host.with_signed_zeros(base.struct.pack, 'pack')
 base.redis.sha1hex = host.with_signed_zeros(base.redis.sha1hex, 'sha1hex')
+host.pass_long_lists(base.redis.call)
+host.pass_long_lists(base.redis.pcall)
 base.os = {clock = os.clock}
 fill(globals, base)
 -- Valkey's name for `redis`.
@@ -318,6 +321,7 @@ end
 
 -- Runs a function of a library.
 function interface.run_function(body, keys, arguments)
+  collectgarbage('setstepmul', WHOLE_CYCLES)
   host.running = body
   return outcome(xpcall(function() return (body(keys, arguments)) end, fail))
 end
@@ -336,6 +340,8 @@ end
 
 -- Runs the code of a function library. Returns an error message or nil.
 function interface.load(text, name)
+  -- In a large state, a whole cycle could use up the time that a library has for loading.
+  collectgarbage('setstepmul', SMALL_STEPS)
   local chunk, message = base.loadstring(text, name)
   if not chunk then return 'Error compiling function: ' .. message end
   local environment_metatable = debug_metatable(environment)
