@@ -351,6 +351,8 @@ function interface.load(text, name)
   environment_metatable.__index = globals
   if type(err) == 'table' then message = read_error(err) else message = 'ERR ' .. tostring(err) end
   finish()
+  -- The compiler leaves much garbage, and Lua's own small steps would let the state grow to twice its size.
+  collectgarbage('step', 10)
   if ok then return nil end
   return 'Error registering functions: ' .. message
 end
