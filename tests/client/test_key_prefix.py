@@ -76,6 +76,15 @@ def test_a_tag_puts_all_keys_into_one_slot(connect, cluster, url):
     assert r.sort("ids", by="nosort") == [b"1", b"2"]
 
 
+@pytest.mark.parametrize("prefix", ["app:", "{app}:"])
+def test_a_cluster_client_computes_slots_with_the_prefix(cluster, url, prefix):
+    with redis_py.RedisCluster.from_url(url, key_prefix=prefix) as r:
+        assert r.keyslot("a") == cluster.call(cluster.ports[0], "CLUSTER", "KEYSLOT", f"{prefix}a")
+        # These keys share a slot only without a prefix, or with a tag in it.
+        assert all(r.mset_nonatomic({"a": 1, "{a}b": 2}))
+        assert r.mget("a", "{a}b") == [b"1", b"2"]
+
+
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("transaction", [False, True], ids=["pipeline", "transaction"])
 def test_replies_name_keys_without_the_prefix(connect, url, protocol, transaction):

@@ -65,7 +65,7 @@ def test_replies_and_errors_are_those_of_redis_py(connect, url):
 def test_commands_cover_all_slots_and_shards(connect, url):
     r = connect(url)
     values = {b"key%d" % number: b"%d" % number for number in range(40)}
-    assert r.mset(values) is True
+    assert connect(url, split_transactions=True).mset(values) is True
     assert r.mget(["none", *values, "key1"]) == [None, *values.values(), b"1"]
     assert (r.dbsize(), r.exists(*values, "key1"), r.touch(*values)) == (40, 41, 40)
     cursor, scanned = r.scan(0, count=7)
@@ -326,7 +326,7 @@ def test_a_child_process_and_a_pool_of_redis_py(trivet_cluster):
     assert r.incr("a") == 1
     if (pid := os.fork()) == 0:
         try:
-            r.mset({"b": r.incr("a"), "c": 3})
+            r.pipeline(transaction=False).set("b", r.incr("a")).set("c", 3).execute()
             r.close()
         finally:
             os._exit(0)
@@ -377,6 +377,13 @@ def test_a_password_that_is_no_text_is_refused():
 def test_a_script_is_forgotten_with_its_object():
     sha = redis_py.Redis().register_script("return 'forgotten'").sha.encode()
     assert sha not in plans.SCRIPTS
+
+
+def test_a_script_is_known_as_long_as_any_of_its_objects_exists(trivet_server):
+    with redis_py.Redis.from_url(trivet_server.url) as r:
+        scripts = [r.register_script("return 'twice'") for _ in range(2)]
+        del scripts[0]
+        assert r.evalsha(scripts[0].sha, 0) == b"twice"
 
 
 def test_scan_iter_reads_the_selected_database(trivet_server, connect):

@@ -71,6 +71,7 @@ def test_the_names_that_only_the_package_has():
     assert run_program("import trivet_client.redis_py as redis; print(redis.asyncio.Redis.__module__)") == (
         "trivet_client.redis_py.asyncio\n"
     )
+    assert redis_py.cache.CacheConfig is redis.cache.CacheConfig
     assert (redis_py.__version__, redis_py.VERSION) == (redis.__version__, redis.VERSION)
     assert redis_py.exceptions.LockError is redis.exceptions.LockError
 

@@ -191,7 +191,6 @@ def test_a_cursor_stays_on_its_node(cluster, read_from_replicas):
             assert cursor
 
 
-@pytest.mark.xfail(strict=True, reason="the classes still split MSET without the option")
 def test_a_write_of_several_slots_needs_consent(cluster):
     documents = [(key, "$", {"n": number}) for number, key in enumerate(KEYS)]
     with connect(cluster) as r, connect(cluster, split_transactions=True) as splitting:
@@ -204,6 +203,16 @@ def test_a_write_of_several_slots_needs_consent(cluster):
         assert (r.mget(KEYS), r.delete(*KEYS)) == ([b"1"] * 3, 3)
         assert splitting.json().mset(documents)
         assert r.json().mget(["c", "none", "a", "b"], "$.n") == [[2], None, [0], [1]]
+
+
+def test_a_push_does_not_announce_a_write_that_the_client_has_refused(cluster):
+    with connect(cluster) as r:
+        pipe = r.pipeline(transaction=False).mset(dict.fromkeys(KEYS, 1)).set("other", 1).rpush("queue", "a")
+        refusal, other, push = pipe.execute(raise_on_error=False)
+        assert ("must share a slot" in str(refusal), other, "earlier MSET" in str(push)) == (True, True, True)
+        assert r.keys() == [b"other"]
+        # A refused read holds nothing back.
+        assert r.pipeline(transaction=False).sunion(KEYS).rpush("queue", "a").execute(raise_on_error=False)[1] == 1
 
 
 @pytest.mark.parametrize("newer_cluster", ["redis-8"], indirect=True)

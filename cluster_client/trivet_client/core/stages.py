@@ -34,10 +34,14 @@ _MAY_ANNOUNCE: Final = _ADDITIONS | _MESSAGES | {"MULTI"}
 _NOT_RUN_CODES: Final = REFUSAL_CODES | RETRY_CODES | {"MOVED", "ASK"}
 
 
+def may_announce(call: Call) -> bool:
+    return call.name in _MAY_ANNOUNCE
+
+
 def are_needed(calls: Sequence[Call]) -> bool:
     """Return whether a pipeline for several shards needs stages. The calls of one slot keep their order on a link."""
     one_of_each_command = {call.words[0]: call for call in calls}.values()
-    return any(call.name in _MAY_ANNOUNCE for call in one_of_each_command) and len({call.slot for call in calls}) > 1
+    return any(map(may_announce, one_of_each_command)) and len({call.slot for call in calls}) > 1
 
 
 class Stages:

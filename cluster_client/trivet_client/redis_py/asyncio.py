@@ -8,12 +8,12 @@ Both modules also have all other names of redis-py, such as `StrictRedis`, `Watc
 `client.Pipeline`. So a program can import them as `redis`.
 """
 
+import functools
 import inspect
 import math
 import sys
 import warnings
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from functools import cache
 from typing import Any, Final, Self
 
 import hiredis
@@ -259,7 +259,7 @@ class Redis(redis.asyncio.Redis):
     """A subclass of the `Redis` of redis-py. At its first command, it finds out whether the address is a cluster.
 
     It takes the arguments of redis-py, the names of `Options`, and `split_transactions`. With that option, a
-    transaction with keys of several slots runs as one transaction for each slot. Without it, it raises an error.
+    transaction or an MSET with keys of several slots runs once for each slot. Without it, both raise an error.
 
     `key_prefix` stands before each key at the server. With `db_as_prefix`, so does the number of the database.
     """
@@ -283,8 +283,8 @@ class Redis(redis.asyncio.Redis):
     def register_script(self, script: Any) -> Any:
         registered: Any = super().register_script(script)
         pool: Any = self.connection_pool
-        registered.encoded = pool.get_encoder().encode(registered.script)
-        plans.SCRIPTS.setdefault(registered.sha.encode(), registered)
+        source = plans.ScriptSource(pool.get_encoder().encode(registered.script))
+        registered._source = plans.SCRIPTS.setdefault(registered.sha.encode(), source)
         return registered
 
     def scan_iter(  # type: ignore[override, unused-ignore]
@@ -333,19 +333,25 @@ class RedisCluster(Redis):
         return super().pipeline(bool(transaction), shard_hint)
 
     def keyslot(self, key: Any) -> int:
-        pool: Any = self.connection_pool
-        return key_slot(bytes(pool.get_encoder().encode(key)))
+        """Return the slot of the key at the server, where it has its prefix."""
+        return self._slots([key])[0]
 
     mget_nonatomic: Any = Redis.mget
 
     async def mset_nonatomic(self, mapping: Mapping[Any, Any]) -> Any:
         slots: dict[int, dict[Any, Any]] = {}
-        for key, value in mapping.items():
-            slots.setdefault(self.keyslot(key), {})[key] = value
+        for slot, (key, value) in zip(self._slots(mapping), mapping.items(), strict=True):
+            slots.setdefault(slot, {})[key] = value
         pipeline = self.pipeline()
         for part in slots.values():
             pipeline.mset(part)
         return await pipeline.execute()
+
+    def _slots(self, keys: Iterable[Any]) -> list[int]:
+        pool: Any = self.connection_pool
+        connection = pool.connection_class(**pool.connection_kwargs)
+        names, prefix = [bytes(connection.encoder.encode(key)) for key in keys], connection._settings.prefix
+        return [key_slot(name) for name in (names if prefix is None else prefix.added(names))]
 
 
 class Sentinel(redis.asyncio.Sentinel):
@@ -407,7 +413,7 @@ Redis.register(redis.asyncio.client.Pipeline)
 redis.asyncio.RedisCluster.register(RedisCluster)
 
 
-@cache
+@functools.cache
 def _to_host(host: str) -> Callable[[Address], Address]:
     return lambda address: Address(host, address.port)
 

@@ -6,7 +6,10 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeVar
 from weakref import WeakValueDictionary
 
+from attrs import frozen
+
 from trivet_client.core.calls import Call, CallMaker, full_name
+from trivet_client.core.stages import may_announce
 from trivet_client.dispatcher import Dispatcher
 from trivet_client.errors import ClusterUnavailable, ConnectionLost, CrossSlotError
 from trivet_client.routes import SPLITS, Reach, Route, Split, cursor_slot, route_of
@@ -23,8 +26,18 @@ Steps = Generator[Any, Any, T]
 
 _first: Final[Callable[[list[Reply]], Reply]] = itemgetter(0)
 _NO_REPLY: Final = (ClusterUnavailable, ConnectionLost)
+CROSS_SLOT_REMEDY: Final = "use a hash tag, or split_transactions=True"
+
+
+@frozen
+class ScriptSource:
+    """Each object that register_script() has made for this text keeps it in SCRIPTS."""
+
+    encoded: bytes
+
+
 # The scripts of register_script() by their SHA-1. A new primary lacks them, and a pipeline could not load them in time.
-SCRIPTS: Final[WeakValueDictionary[bytes, Any]] = WeakValueDictionary()
+SCRIPTS: Final[WeakValueDictionary[bytes, ScriptSource]] = WeakValueDictionary()
 
 
 class Plan(NamedTuple):
@@ -65,7 +78,24 @@ def plan_commands(
             # No node redirects such a command, so only a new topology shows a new shard.
             topology = topology or (yield dispatcher.refresh())
             planned.append((yield from _on_all(dispatcher, words, route, topology)))
-    return planned
+    return planned if in_transaction else without_false_announcements(maker, commands, planned)
+
+
+def without_false_announcements(maker: CallMaker, commands: Sequence[Words], plans: list[Plan]) -> list[Plan]:
+    """End a pipeline at the first push after a write that the client refuses, or a worker would pop an ID without data.
+
+    `core/stages.py` does the same for the writes that a server refuses.
+    """
+    refused_write = None
+    for index, plan in enumerate(plans):
+        if not plan.calls:
+            info = maker.table.info(commands[index])
+            if info.key_specs and not info.reads_only:
+                refused_write = _title(commands[index])
+        elif refused_write and may_announce(plan.calls[0]):
+            unsent = refused(f"ERR the command was not sent, because an earlier {refused_write} has been refused")
+            return plans[:index] + [unsent] * (len(plans) - index)
+    return plans
 
 
 def _on_one_shard(maker: CallMaker, words: Words, allows_split: bool) -> Plan:
@@ -76,6 +106,8 @@ def _on_one_shard(maker: CallMaker, words: Words, allows_split: bool) -> Plan:
         split = SPLITS.get(words[0].upper())
         if split is None or (len(words) - 1 - split.trailing) % split.step:
             return refused(str(error))
+        if split.needs_consent and not allows_split:
+            return refused(f"CROSSSLOT The keys of {_title(words)} must share a slot: {CROSS_SLOT_REMEDY}")
         return _by_slot(maker, words, split)
     except ValueError:
         return refused(f"ERR trivet_client cannot run {_title(words)} here: calls share connections")

@@ -17,7 +17,7 @@ from trivet_client.core.command_table import KNOWN_COMMANDS, CommandInfo
 from trivet_client.core.feeds import CHANNEL, PATTERN, Topic
 from trivet_client.dispatcher import Dispatcher
 from trivet_client.errors import ServerError
-from trivet_client.redis_py.plans import Plan, Steps, Words, plan_commands, refused
+from trivet_client.redis_py.plans import Plan, Steps, Words, plan_commands, refused, without_false_announcements
 from trivet_client.routes import matches_events, name_and_route
 from trivet_client.slots import key_slot
 from trivet_wire.command_facts import SCRIPTS
@@ -122,7 +122,7 @@ class KeyPrefix:
             else:
                 [plan] = yield from plan_commands(dispatcher, [sent], allows_split, in_transaction)
             plans.append(self._without_prefix(plan, words[0].upper(), keys) if plan.calls else plan)
-        return plans
+        return plans if in_transaction else without_false_announcements(dispatcher.calls, commands, plans)
 
     def _command(self, words: Words, info: CommandInfo) -> tuple[Words, Words]:
         """Return the command for the server, and its keys. Raises ServerError if it cannot be kept in the prefix."""

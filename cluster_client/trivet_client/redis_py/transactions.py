@@ -7,12 +7,12 @@ from trivet_client.core.calls import Call, TransactionCall
 from trivet_client.core.watch import Watch
 from trivet_client.errors import ServerError, WatchError
 from trivet_client.redis_py.cancellation import end_batch
-from trivet_client.redis_py.plans import Plan, Words
+from trivet_client.redis_py.plans import CROSS_SLOT_REMEDY, Plan, Words
 from trivet_client.redis_py.replies import check_outcomes
 from trivet_client.redis_py.runner import Runner
 from trivet_wire.reply_reader import ErrorReply, Reply
 
-_CROSS_SLOT: Final = "CROSSSLOT The keys of a transaction must share a slot: use a hash tag, or split_transactions=True"
+_CROSS_SLOT: Final = f"CROSSSLOT The keys of a transaction must share a slot: {CROSS_SLOT_REMEDY}"
 _ABORTED: Final = "EXECABORT Transaction discarded because of previous errors."
 
 
