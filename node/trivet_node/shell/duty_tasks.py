@@ -101,12 +101,14 @@ class BusTasks:
     async def _ask_info(self, effect: AskRelease) -> dict[str, str]:
         """Return the fields of another node's INFO server; none if it does not tell them, so that it is admitted."""
         host, config, address = self._host, self._config, effect.address
+        # A password that replicas send only with TLS must not go out without it.
+        may_log_in = effect.is_member and (config.tls_cluster or not config.tls_replication)
         try:
             with host.fail_after(_INFO_TIMEOUT_S):
                 sock = await host.connect(address.host, address.port, self._tls.for_cluster(), config.bind_source_addr)
                 async with Stream(host, sock) as stream:
                     connection = Connection(stream)
-                    if effect.is_member and config.masterauth:
+                    if may_log_in and config.masterauth:
                         await connection.call("AUTH", *auth_arguments(config.masteruser, config.masterauth))
                     reply = await connection.call("INFO", "server")
         except Exception as error:
