@@ -80,7 +80,10 @@ local function append(out, count, before, value, depth)
     end
     return count + 1
   elseif kind == 'boolean' then out[count] = before .. (value and 'true' or 'false')
-  elseif value == nil or value == null then out[count] = before .. 'null'
+  elseif value == nil or value == null then
+    -- A gap in an array can be far longer than the table is large.
+    if host.killed then host.stop_if_killed() end
+    out[count] = before .. 'null'
   else refuse(value, 'type not supported') end
   return count
 end

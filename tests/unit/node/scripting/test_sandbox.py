@@ -419,6 +419,18 @@ def test_a_kill_ends_a_long_format_of_struct(function: bytes) -> None:
     assert machine.run(script, 0, [b" " * 100_000]).text == b"ERR killed"
 
 
+def test_a_kill_ends_the_encoding_of_an_array_with_a_long_gap() -> None:
+    class KillingGateway(Gateway):
+        def interrupt(self) -> bytes:
+            return b"ERR killed"
+
+    machine = LuaState(KillingGateway())
+    script = machine.compile(b"cjson.encode_sparse_array(false, 0) return #cjson.encode({[300000] = 1})")
+    before = machine.memory_bytes()
+    assert machine.run(script, 0, []).text == b"ERR killed"
+    assert machine.memory_bytes() - before < 1_000_000
+
+
 @pytest.mark.parametrize(
     ("decode", "data"),
     [
