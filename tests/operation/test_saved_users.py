@@ -1,11 +1,12 @@
 """A change of a user lasts."""
 
 import contextlib
+import sys
 
 import pytest
 
 from tests.operation.site import Site
-from tests.support.processes import start_sentinel, start_trivet_node, wait_until
+from tests.support.processes import start_sentinel, start_server, start_trivet_node, wait_until
 
 pytestmark = pytest.mark.long
 
@@ -47,3 +48,29 @@ def test_a_server_with_an_acl_file_keeps_changes_of_users(tmp_path, kind):
         server.kill()
         server.start()
         assert server.call("ACL", "USERS") == [b"default"]
+
+
+def test_a_change_of_a_user_saves_no_other_setting(tmp_path):
+    file = tmp_path / "own.conf"
+    file.write_text("aclfile-auto-save yes\n")
+    with start_server([sys.executable, "-m", "trivet_node", str(file)], tmp_path) as node:
+        file.write_text("aclfile-auto-save yes\nmaxmemory 2gb\n")
+        assert node.call("CONFIG", "SET", "timeout", "77") == b"OK"
+        assert node.call("ACL", "SETUSER", "new") == b"OK"
+        assert node.call("CONFIG", "SET", "requirepass", "word") == b"OK"
+        lines = [line for line in file.read_text().splitlines() if line and not line.startswith("#")]
+    assert [line.split()[0] for line in lines] == ["aclfile-auto-save", "maxmemory", "user", "requirepass"]
+    assert "maxmemory 2gb" in lines
+
+
+@pytest.mark.parametrize("saves", [True, False])
+def test_a_sentinel_can_run_with_an_acl_file_that_it_cannot_write(tmp_path, saves):
+    file = tmp_path / "secret" / "users.acl"
+    file.parent.mkdir()
+    file.write_text("user former on nopass\n")
+    with start_sentinel(tmp_path, f"aclfile {file}\n" + ("" if saves else "aclfile-auto-save no")) as sentinel:
+        # Permissions would not stop root.
+        file.parent.rename(tmp_path / "away")
+        reply = sentinel.call("ACL", "DELUSER", "former")
+        assert "set aclfile-auto-save no" in str(reply) if saves else reply == 1
+        assert sentinel.call("ACL", "USERS") == [b"default"]

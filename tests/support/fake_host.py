@@ -178,6 +178,9 @@ class FakeConfig(ConfigControl):
         self.host.actions.append("rewrite")
         return ""
 
+    def rewrite_users(self) -> str:
+        return self.rewrite_file()
+
     def read_acl_file(self) -> bytes:
         return self.host.acl_file
 

@@ -21,13 +21,22 @@ def rewrite(text: str, config: Config, every: bool = False, users: Sequence[str]
 
     `users` are the new lines about users.
     """
+    return _rewrite(text, config, _rows(), every, users)
+
+
+def rewrite_users(text: str, config: Config, users: Sequence[str]) -> str:
+    """Do the same only for `users` and `requirepass`, which undoes no edit of the file's other lines."""
+    return _rewrite(text, config, [SETTINGS["requirepass"]], False, users)
+
+
+def _rewrite(text: str, config: Config, rows: list[Setting], every: bool, users: Sequence[str]) -> str:
     lines = [line.strip(_BLANKS) for line in lines_of(text)]
     if not lines[-1]:
         lines.pop()
     places = _places(lines)
     last_include = max([index for index, line in enumerate(lines) if _name_in(line) == "include"], default=-1)
     added: list[str] = []
-    for row in _rows():
+    for row in rows:
         value = getattr(config, row.attribute)
         own = places.get(row.name, [])
         if row.name in config.included_values and (row.name == "save" or value != config.included_values[row.name]):

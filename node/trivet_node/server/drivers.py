@@ -159,6 +159,10 @@ class ConfigControl:
         """
         raise NotImplementedError
 
+    def rewrite_users(self) -> str:
+        """Write only the users and `requirepass` to the configuration file. Return as rewrite_file() does."""
+        raise NotImplementedError
+
     def tls_fields(self) -> list[tuple[str, str]]:
         """Return the fields of INFO about the loaded certificates. A node without TLS has none."""
         return []

@@ -2,9 +2,10 @@
 
 import io
 import socket
+from collections.abc import Callable
 from pathlib import Path
 
-from trivet_node.config.rewriting import rewrite
+from trivet_node.config.rewriting import rewrite, rewrite_users
 from trivet_node.server.connections.clock import follow_jump
 from trivet_node.server.drivers import ConfigControl
 from trivet_node.server.state import Server
@@ -43,12 +44,18 @@ class NodeConfig(ConfigControl):
         return ""
 
     def rewrite_file(self, every: bool = False) -> str:
+        return self._edit_file(lambda text, users: rewrite(text, self._config, every, users))
+
+    def rewrite_users(self) -> str:
+        return self._edit_file(lambda text, users: rewrite_users(text, self._config, users))
+
+    def _edit_file(self, edit: Callable[[str, list[str]], str]) -> str:
         path = Path(self._config.config_file)
         try:
             text = file_text(self._disk.read(path), path) if self._disk.is_file(path) else ""
             config = self._config
             users = [] if config.aclfile else user_lines(self._server.users, config.requirepass, config.included_users)
-            self._disk.replace_file(path, [to_bytes(rewrite(text, config, every, users))])
+            self._disk.replace_file(path, [to_bytes(edit(text, users))])
         except OSError as error:
             return error.strerror or str(error)
         return ""

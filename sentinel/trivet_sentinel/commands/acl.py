@@ -1,7 +1,7 @@
 """ACL: the sentinel's own users, and what they may do. (Redis: acl.c.)
 
-Changes are saved at once: in the ACL file, or without one as `user` lines in the configuration file. (Redis waits for
-ACL SAVE, or for the next change of the configuration.)
+Changes are saved at once: in the ACL file unless `aclfile-auto-save` is no, or without that file as `user` lines in the
+configuration file. (Redis waits for ACL SAVE, or for the next change of the configuration.)
 """
 
 from pathlib import Path
@@ -82,8 +82,8 @@ def _close_clients_of(server: Server, users: list[User]) -> None:
 def _save_users(server: Server) -> None:
     if not server.acl_file:
         server.sentinel.save()
-    elif not _write_file(server):
-        raise CommandError(b"ERR The change is in effect, but the ACL file was not saved. The log has the reason")
+    elif server.saves_acl_file and (failure := _write_file(server)):
+        raise CommandError(replies.change_not_saved("ACL", failure))
 
 
 def _load(server: Server, client: Client, _arguments: list[bytes]) -> None:
@@ -95,18 +95,19 @@ def _load(server: Server, client: Client, _arguments: list[bytes]) -> None:
 def _save(server: Server, client: Client, _arguments: list[bytes]) -> None:
     if not server.acl_file:
         raise CommandError(replies.NO_ACL_FILE)
-    if not _write_file(server):
+    if _write_file(server):
         raise CommandError(replies.ACL_FILE_NOT_SAVED)
     client.reply.ok()
 
 
-def _write_file(server: Server) -> bool:
+def _write_file(server: Server) -> str | None:
+    """Return the reason of a failure, or None."""
     try:
         server.host.disk.replace_file(Path(server.acl_file), [file.render(server.users)])
     except OSError as error:
         server.sentinel.log(f"Failed to write the ACL file {server.acl_file}: {error.strerror}")
-        return False
-    return True
+        return error.strerror or str(error)
+    return None
 
 
 def _generate_password(server: Server, client: Client, arguments: list[bytes]) -> None:

@@ -75,6 +75,7 @@ class Server:
     users: Users
     acl_file: str = ""
     max_clients: int = 10_000
+    saves_acl_file: bool = True
     clients: dict[int, Client] = attrs.field(factory=dict)
     # Dicts in place of sets keep their order, so that equal seeds give equal simulations.
     to_flush: dict[Client, None] = attrs.field(factory=dict)

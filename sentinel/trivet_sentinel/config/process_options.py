@@ -74,6 +74,7 @@ class Config:
     # Lines `user NAME RULES`, for load_users().
     user_directives: list[Directive] = attrs.field(factory=list)
     acl_file: str = ""
+    acl_file_auto_save: str = "aclfile"
     acl_log_max: int = 128
     acl_pubsub_default: str = "resetchannels"
     # The names of options that have no effect here, although they have one in Redis.
@@ -153,6 +154,7 @@ _FIELDS: Final[dict[str, tuple[str, Callable[[str], object]]]] = {
     "timeout": ("idle_timeout_s", natural_number),
     "protected-mode": ("protected_mode", yes_or_no),
     "aclfile": ("acl_file", str),
+    "aclfile-auto-save": ("acl_file_auto_save", _one_of("aclfile", "yes", "no")),
     "acllog-max-len": ("acl_log_max", natural_number),
     "acl-pubsub-default": ("acl_pubsub_default", _one_of("allchannels", "resetchannels")),
     "maxclients": ("max_clients", positive_number),

@@ -110,6 +110,7 @@ class SentinelDriver:
             saved.users,
             config.acl_file,
             config.max_clients,
+            saves_acl_file=config.acl_file_auto_save != "no",
             check_disk=self._check_disk,
             acl_log=AclLog(config.acl_log_max),
             listeners=dict(listener_fields(config.bind, config.port, config.unix_socket, config.tls_port)),

@@ -79,3 +79,11 @@ def denial_text(denial: Denial) -> bytes:
     if denial.reason == "command":
         return b"This user has no permissions to run the '%s' command" % denial.refused
     return b"This user has no permissions to access the '%s' %s" % (denial.refused, denial.reason.encode())
+
+
+def change_not_saved(kind_of_file: str, reason: str) -> bytes:
+    """Return the error for a change of a user that `aclfile-auto-save` could not write."""
+    return (
+        f"ERR The change is in effect, but the {kind_of_file} file was not saved: {reason}. "
+        "Make it writable, or set aclfile-auto-save no"
+    ).encode(errors="surrogateescape")

@@ -11,11 +11,6 @@ from trivet_node.server.state import Server
 from trivet_wire.acl import file, replies
 from trivet_wire.commands import acl as shared
 from trivet_wire.commands.acl import PASSWORD_DIGITS_MAX
-from trivet_wire.config_text import to_bytes
-
-_NOT_SAVED: Final = (
-    "ERR The change is in effect, but the %s file was not saved: %s. Make it writable, or set aclfile-auto-save no"
-)
 
 
 def setuser(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -67,9 +62,9 @@ def auto_save(server: Server) -> None:
     config = server.config
     if config.aclfile:
         if config.aclfile_auto_save != "no" and (failure := _write_file(server)):
-            raise CommandError(to_bytes(_NOT_SAVED % ("ACL", failure)))
-    elif config.aclfile_auto_save == "yes" and config.config_file and (reason := server.drivers.config.rewrite_file()):
-        raise CommandError(to_bytes(_NOT_SAVED % ("configuration", reason)))
+            raise CommandError(replies.change_not_saved("ACL", failure))
+    elif config.aclfile_auto_save == "yes" and config.config_file and (reason := server.drivers.config.rewrite_users()):
+        raise CommandError(replies.change_not_saved("configuration", reason))
 
 
 def _write_file(server: Server) -> str | None:
