@@ -87,4 +87,4 @@ def test_scripts_convert_2_to_the_63_as_on_x86() -> None:
     for value in (2.0**63, 2**63 - 1):
         assert arguments.truncate(value) == -(2**63)
         assert serializers.pack_float(value) == b"\xca\x5f\0\0\0"
-        assert structs._pack(b">I8", value) == b"\x80" + bytes(7)
+        assert structs._integer_bytes(value, 8, ">") == b"\x80" + bytes(7)
