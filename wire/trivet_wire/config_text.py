@@ -76,11 +76,11 @@ def setting_lines(settings: Mapping[str, str | int]) -> str:
 
 
 def file_text(data: bytes, path: str | PurePath) -> str:
-    """Return the text of the file at `path`. Raises OSError if it has NULs in its text, as a file in UTF-16 has.
+    """Return the text of the file at `path`. Raises OSError if a line has text behind a NUL, as in UTF-16.
 
-    A NUL ends a line, so such a file would lose settings. A power failure can leave NULs behind the text.
+    A NUL ends a line, so such a file would lose settings. NULs at a line's end, as after a power failure, do no harm.
     """
-    if 0 in data.rstrip(b"\0"):
+    if re.search(rb"\0[^\0\r\n]", data):
         raise OSError(errno.EILSEQ, "this is not text in UTF-8: save the file as UTF-8", str(path))
     return data.decode("utf-8-sig", "surrogateescape")
 

@@ -66,6 +66,9 @@ def test_a_file_in_utf_16_is_refused_by_its_name(tmp_path, module, directive, en
 def test_raw_bytes_and_the_zeros_of_a_power_failure_are_no_reason_to_refuse():
     text = file_text(b"requirepass \xff\xfe\n" + bytes(9), "redis.conf")
     assert load_config(["redis.conf"], lambda _: [text]).requirepass == "\udcff\udcfe"
+    # A rewrite adds its lines behind the zeros.
+    text = file_text(rewrite(text, Config(timeout=5)).encode(), "redis.conf")
+    assert load_config(["redis.conf"], lambda _: [text]).timeout == 5
 
 
 @pytest.mark.parametrize("host", ["my host", 'a"b', "it's", "a\nport 1", "localhost\u201d", "a\\b"])
