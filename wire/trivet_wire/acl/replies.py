@@ -12,6 +12,7 @@ NO_ACL_FILE = (
     b"command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in order to store "
     b"users in the Redis configuration."
 )
+CHANGE_IN_EFFECT = "ERR The change is in effect"
 ACL_FILE_NOT_SAVED = (
     b"ERR There was an error trying to save the ACLs. Please check the server logs for more information"
 )
@@ -84,6 +85,6 @@ def denial_text(denial: Denial) -> bytes:
 def change_not_saved(kind_of_file: str, reason: str) -> bytes:
     """Return the error for a change of a user that `aclfile-auto-save` could not write."""
     return (
-        f"ERR The change is in effect, but the {kind_of_file} file was not saved: {reason}. "
+        f"{CHANGE_IN_EFFECT}, but the {kind_of_file} file was not saved: {reason}. "
         "Make it writable, or set aclfile-auto-save no"
     ).encode(errors="surrogateescape")

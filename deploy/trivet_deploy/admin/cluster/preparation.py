@@ -18,6 +18,7 @@ from attrs import field, frozen
 from trivet_deploy.admin.cluster import functions
 from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
 from trivet_node.config.settings import SETTINGS
+from trivet_wire.acl.replies import CHANGE_IN_EFFECT
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import as_dict, info_fields
@@ -112,7 +113,12 @@ async def provide(cluster: ClusterConnections, needs: Needs) -> None:
     if needs.settings:
         await server.call("CONFIG", "SET", *(part for pair in needs.settings.items() for part in pair))
     for name, rules in needs.users.items():
-        await server.call("ACL", "SETUSER", name, "reset", *rules)
+        try:
+            await server.call("ACL", "SETUSER", name, "reset", *rules)
+        except ErrorReply as error:
+            # If the node only cannot write its file, _save() warns.
+            if not str(error).startswith(CHANGE_IN_EFFECT):
+                raise
     if needs.settings or needs.users:
         await _save(cluster, needs)
         await _check_login(cluster, await _ask(cluster, needs.member), needs.address)

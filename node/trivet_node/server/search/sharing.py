@@ -58,8 +58,8 @@ def _drops_of_namesakes(server: Server, entries: list[Entry]) -> list[Entry]:
 def repeat_if_due(server: Server) -> None:
     """Send all entries again, as soon as the stream may grow.
 
-    A replica may have run Redis until now. It has then ignored all changes, and still continues the
-    stream as a node of Trivet. A replica that has the same entries keeps its indexes.
+    A replica may have run Redis until now. It has then ignored all changes, and still continues the stream as a node
+    of Trivet. A replica that has the same entries keeps its indexes.
     """
     state = server.search
     if state.must_repeat and server.checks & (CHECK_LOADING | CHECK_PAUSED | CHECK_SUSPENDED) == 0:

@@ -75,6 +75,20 @@ def test_a_node_keeps_what_it_got_and_an_interrupted_replacement_continues(membe
         assert new.call("GET", "key") == b"value"
 
 
+def test_a_node_that_cannot_write_its_acl_file_joins_with_a_warning(member, tmp_path):
+    for name in ("shop", "stock"):
+        member.call("ACL", "SETUSER", name, "on", ">pw", "+get")
+    file = tmp_path / "secret" / "users.acl"
+    file.parent.mkdir()
+    file.touch()
+    with start_node(tmp_path, *OPTIONS, "--aclfile", str(file)) as new:
+        # Permissions would not stop root.
+        file.parent.rename(tmp_path / "away")
+        output = trivet("add-node", new, member, "--replica-of", member)
+        assert "cannot save the copied settings and users: ERR There was an error trying to save the ACLs" in output
+        assert new.call("ACL", "USERS") == [b"default", b"shop", b"stock"]
+
+
 def test_rebalancing_brings_the_functions(member, tmp_path):
     with start_node(tmp_path, *OPTIONS) as new:
         new.call("CLUSTER", "MEET", HOST, member.port)
