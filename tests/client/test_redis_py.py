@@ -483,6 +483,19 @@ def test_the_scans_of_a_key_miss_nothing_on_another_node(own_cluster, event):
     r.close()
 
 
+def test_scan_iter_repeats_no_key_after_a_failover(own_cluster):
+    keys = [b"{a}%d" % number for number in range(300)]
+    with redis_py.Redis(host=HOST, port=own_cluster.ports[0]) as r:
+        assert r.mset(dict.fromkeys(keys, 1))
+        iterator = r.scan_iter(count=20)
+        found = [next(iterator) for _ in range(100)]
+        former, heir = own_cluster.primary_port(b"a"), own_cluster.replica_port(b"a")
+        wait_until(lambda: own_cluster.call(heir, "DBSIZE") == len(keys), DEADLINE_S, "the replica has the keys")
+        assert own_cluster.call(heir, "CLUSTER", "FAILOVER") == b"OK"
+        wait_until(lambda: own_cluster.call(former, "ROLE")[0] == b"slave", DEADLINE_S, "the failover has ended")
+        assert sorted([*found, *iterator]) == sorted(keys)
+
+
 def test_a_cursor_works_in_pipelines_and_other_clients(connect, url):
     r, other = connect(url), connect(url, client_name="other")
     members = {b"member%d" % number for number in range(1000)}

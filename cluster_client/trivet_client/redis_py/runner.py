@@ -11,6 +11,7 @@ from trivet_client.core.batch import Policy
 from trivet_client.core.calls import Call, TransactionCall
 from trivet_client.dispatcher import Dispatcher
 from trivet_client.errors import ClusterUnavailable, ConnectionLost, ServerError
+from trivet_client.redis_py import scripts
 from trivet_client.redis_py.plans import Plan, Words, plan_commands
 from trivet_client.redis_py.prefixes import FROM_KEYS, KeyPrefix
 from trivet_client.redis_py.replies import check_outcomes
@@ -23,6 +24,7 @@ from trivet_wire.reply_reader import Reply
 _CURSOR_POSITIONS: Final = {b"SCAN": 1, b"SSCAN": 2, b"HSCAN": 2, b"ZSCAN": 2}
 # The keys that a step of a scan for a prefix looks at. Most of them may have other prefixes.
 _STEP_KEYS: Final = 1000
+_REMEMBERED_KEYS: Final = 100_000
 
 
 class KeyIteration:
@@ -30,6 +32,17 @@ class KeyIteration:
 
     def __init__(self) -> None:
         self.scan: Scan[bytes] | None = None
+        self._seen: set[bytes] = set()
+
+    def unseen(self, page: Words) -> Words:
+        """Leave out the keys that have come already, as far as the iteration remembers them.
+
+        One server repeats a key so rarely that programs count the results. But here a failover repeats a whole shard.
+        """
+        keys = [key for key in page if key not in self._seen]
+        if len(self._seen) < _REMEMBERED_KEYS:
+            self._seen.update(keys)
+        return keys
 
 
 class Runner:
@@ -68,8 +81,13 @@ class Runner:
                 step = steps.send(result)
             except StopIteration as end:
                 plans: list[Plan] = end.value
-                return plans
+                break
             result = await step
+        has_prefix = self.settings.prefix is not None
+        for at, words in enumerate(commands):
+            if words[0].upper() in scripts.COMMANDS:
+                plans[at] = scripts.refusal(words, has_prefix, dispatcher.clustered) or plans[at]
+        return plans
 
     async def replies(self, commands: Sequence[Words], plans: Sequence[Plan]) -> list[Reply]:
         """Return the replies of plans that have run."""
@@ -90,7 +108,7 @@ class Runner:
         if iteration is not None:
             # The iteration can outlive this connection.
             scan = iteration.scan = iteration.scan or scan_keys(self._shared, [*options], list, slot)
-            page = await scan.next_page()
+            page = iteration.unseen(await scan.next_page())
             cursor = b"0" if scan.is_done else b"1"
         elif prefix is not None and slot is not None:
             step = TransactionCall(
