@@ -71,7 +71,7 @@ class Failover:
                 acknowledged[key] = number
                 await anyio.sleep(WRITE_EVERY_S)
 
-        async with self.client(shell, on_event=events.append) as client:
+        async with self.client(shell, retry_lost="safe", on_event=events.append) as client:
             async with anyio.create_task_group() as tasks:
                 for tag in "abcdefgh":
                     tasks.start_soon(write, f"{{{tag}}}written:{shell.name}")

@@ -127,20 +127,24 @@ class Site:
         """Wait until all members are ok, connected and in sync, and agree about roles and slots."""
         wait_until(self._has_settled, TIMEOUT_S, "the cluster has settled")
 
-    def client(self) -> ClusterClient:
-        login: dict[str, Any] = {"credentials": lambda: ("default", self.password)} if self.password else {}
-        return ClusterClient([str(node.address) for node in self.nodes()], retry_timeout_s=TIMEOUT_S, **login)
+    def client(self, **options: Any) -> ClusterClient:
+        if self.password:
+            options["credentials"] = lambda: ("default", self.password)
+        return ClusterClient([str(node.address) for node in self.nodes()], retry_timeout_s=TIMEOUT_S, **options)
 
     @contextlib.contextmanager
-    def writes(self) -> Iterator[None]:
-        """Write new keys from before the block until after it. No write may fail."""
+    def writes(self, **options: Any) -> Iterator[None]:
+        """Write new keys from before the block until after it. No write may fail.
+
+        If an asynchronous primary stops meanwhile, the client needs the option `retry_lost="safe"` for that.
+        """
         ends = threading.Event()
 
         def write_until_end() -> None:
             while not ends.wait(0.01):
                 self.write(client, 3)
 
-        with self.client() as client, ThreadPoolExecutor(1) as pool:
+        with self.client(**options) as client, ThreadPoolExecutor(1) as pool:
             self.write(client, 20)
             writer = pool.submit(write_until_end)
             try:

@@ -35,7 +35,7 @@ def test_up_upgrades_a_whole_cluster(site, options, wanted):
 
 
 def test_up_switches_when_the_last_node_is_upgraded(site):
-    with site.writes():
+    with site.writes(retry_lost="safe"):
         for server in (*site.plan.sentinels, *reversed(site.plan.nodes)):
             if server in site.plan.nodes:
                 assert "before 0.11" in site.up()
