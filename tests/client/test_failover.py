@@ -93,7 +93,7 @@ class Failover:
             assert max([*replies, int(await client.get(key) or 0)]) <= sent
 
     async def check_scripts_and_pipelines(self, shell, failover):
-        async with self.client(shell) as client:
+        async with self.client(shell, retry_lost="safe") as client:
             sha = await client.script_load(f"return '{shell.name}'")
             script = client.register_script("return ARGV[1]")
             assert await script(["a"], [1]) == b"1"
