@@ -70,6 +70,23 @@ def test_the_mode_switches_both_ways(simulate, shards):
         assert {system.info(node, "replication").get("sync_state") for node in system.nodes} == {state}
 
 
+def test_the_switch_waits_for_a_sentinel_that_connects_again_but_not_for_a_dead_one(simulate):
+    system = simulate(Deployment(mode="async"))
+    tools, sentinel = Tools(system.operator), system.sentinels[0]
+    sentinel.kill()
+    system.world.run(3000)
+
+    async def refused():
+        with pytest.raises(ClusterProblem, match="and 2 monitor this node"):
+            await tools.switch_mode(system.nodes, "sync")
+
+    system.operator.complete(refused())
+    system.world.scheduler.call_later(1_000_000, sentinel.start)
+    system.operator.complete(tools.switch_mode(system.nodes, "sync"))
+    system.operator.complete(tools.wait_for_mode(system.nodes, "sync"))
+    assert system.info(system.nodes[0], "replication")["sync_state"] == "active"
+
+
 def test_form_makes_a_cluster_of_new_nodes(simulate):
     system = simulate(Deployment(shards=2, sentinels=0, mode="async"), is_formed=False)
     for node in system.nodes:

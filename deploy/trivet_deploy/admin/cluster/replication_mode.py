@@ -4,9 +4,10 @@ The setting of a primary decides for its shard. So primaries are the last to swi
 """
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
-from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, wait_until_none
+from trivet_deploy.admin.cluster.view import ClusterConnections, wait_until_none
 from trivet_deploy.model.info import MODE_SETTING, SYNC, is_active, sync_problem
 from trivet_node.config import in_sync
 from trivet_node.config.loading import load_config
@@ -15,6 +16,8 @@ from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import as_dict, info_fields
 
 _SETTLE_TIMEOUT_S: Final = 10.0
+# A node that has just restarted, or has become the primary, refuses `sync` until the sentinels have connected again.
+_SENTINELS_TIMEOUT_S: Final = 3.0
 
 
 async def obstacle_to_default(cluster: ClusterConnections, nodes: Sequence[Address]) -> str:
@@ -47,11 +50,17 @@ async def set_mode(cluster: ClusterConnections, nodes: Sequence[Address], mode: 
     """Without `appendfsync`, the nodes keep theirs. Raises ClusterProblem, and what ServerConnection.call() raises."""
     further = ("appendfsync", appendfsync) if appendfsync else ()
     is_primary = {address: (await _info(cluster, address))["role"] == "master" for address in nodes}
-    for address in sorted(nodes, key=is_primary.__getitem__, reverse=mode != SYNC):
+
+    async def refusal(address: Address) -> str:
         try:
             await cluster.connection(address).call("CONFIG", "SET", MODE_SETTING, mode, *further)
         except ErrorReply as error:
-            raise ClusterProblem(f"{address} refuses: {error}") from error
+            return f"{address} refuses: {error}"
+        return ""
+
+    for address in sorted(nodes, key=is_primary.__getitem__, reverse=mode != SYNC):
+        if await refusal(address):
+            await wait_until_none(partial(refusal, address), _SENTINELS_TIMEOUT_S, cluster.runtime)
 
 
 async def save_settings(cluster: ClusterConnections, nodes: Sequence[Address], mode: str) -> None:
