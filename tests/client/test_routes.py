@@ -111,6 +111,8 @@ def test_reports_cover_all_nodes(cluster, protocol):
 @pytest.mark.parametrize("decode_responses", [False, True])
 def test_the_typed_methods_cover_all_nodes(cluster, decode_responses):
     with sync.ClusterClient(cluster.startup_nodes, decode_responses=decode_responses) as client:
+        # Other tests share the cluster, and their commands can have words that are no text.
+        client.slowlog_reset()
         assert client.config_set("slowlog-log-slower-than", 0) is True
         on_each_node(cluster, "PING")
         client.config_set({"slowlog-log-slower-than": -1})
