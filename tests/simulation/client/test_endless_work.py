@@ -17,8 +17,12 @@ MODES = [
 ]
 
 
+def all_nodes():
+    return [each for each in SimulatedRunner.current.world.machines if isinstance(each, SimulatedNode)]
+
+
 def slow_nodes():
-    nodes = [each for each in SimulatedRunner.current.world.machines if isinstance(each, SimulatedNode)]
+    nodes = all_nodes()
     for node in nodes:
         node.script_ms = 100
     return nodes
@@ -67,9 +71,8 @@ async def test_it_stops_only_one_node_of_a_cluster(shell, trivet_cluster):
 
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_a_script_is_repeated_if_the_primary_hangs_after_earlier_long_work(shell, trivet_sentinels):
-    (primary,) = [node for node in slow_nodes() if node.is_primary]
+    (primary,) = [node for node in all_nodes() if node.is_primary]
     async with connect(shell, trivet_sentinels) as client:
-        primary.script_ms = 0
         primary.slow_down(10)
         await client.execute("EVAL", "for _ = 1, 400 do redis.call('incr', KEYS[1]) end", 1, "a")
         trivet_sentinels.pause(trivet_sentinels.primary)
