@@ -83,7 +83,7 @@ async def one_valid_lease_with_growing_tokens(app):
     def check(lease, earlier):
         assert all(lease.token > each.token for each in earlier), "a token has not grown"
 
-    await app.clients[0].set("lock:{turns}:token", FUTURE_TOKEN)
+    await app.clients[0].with_options(retry_lost="safe").set("lock:{turns}:token", FUTURE_TOKEN)
     await take_turns(partial(app.confirmed, "Lock", "turns"), check)
 
 
