@@ -13,7 +13,7 @@ local identity = host.identity
 -- Each repetition needs a level of Lua's stack.
 local REPETITIONS_MAX = 5000
 local CAPTURES_MAX = 32
--- Number of bytes that C may read between two calls of host.interrupt().
+-- Number of bytes that C may read between two calls of the hook.
 local INTERRUPT_BYTES = 1e7
 -- Number of bytes after which a text without repetitions is divided, and up to which a pattern is short.
 local TEXT_BYTES = 100
@@ -45,7 +45,7 @@ local function guard(subject)
     total = total + size
     if total > INTERRUPT_BYTES then
       total = 0
-      host.killed = host.killed or host.interrupt()
+      host.run_hook()
     end
     if host.killed then host.stop_if_killed() end
   end
