@@ -140,6 +140,8 @@ def _handle_lost_slots(
     if winner.id == state.predecessor_id:
         # It has the newer claim now.
         state.predecessor_id = ""
+    if primary is state.myself and is_failover:
+        successors.pass_claim_on(state, winner)
     # A replaced primary can win slots that its successor has given up.
     is_outdated = winner.config_epoch < primary.config_epoch
     if state.follows_record and same_shard(winner, state.myself) and not is_outdated:

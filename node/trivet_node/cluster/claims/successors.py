@@ -4,7 +4,7 @@ The claim of the new primary and the new role of the old one come over different
 cases; ownership.py changes owners and roles.
 """
 
-from trivet_node.cluster import slot_ledger
+from trivet_node.cluster import messages, sending, slot_ledger
 from trivet_node.cluster.messages import NodeRecord
 from trivet_node.cluster.nodes import FAIL, ClusterNode, same_shard
 from trivet_node.cluster.state import ClusterState
@@ -19,6 +19,20 @@ def anticipated(state: ClusterState, former: ClusterNode, record: NodeRecord) ->
     if successor is None or successor is state.myself or successor.primary_id != former.id:
         return None
     return successor if former.slots & record.slots and record.config_epoch > former.config_epoch else None
+
+
+def pass_claim_on(state: ClusterState, successor: ClusterNode) -> None:
+    """Send the successor's claim over all links, before this node's new role.
+
+    Not every node can anticipate it. Without it, two successors of this node can both stay primaries.
+    """
+    claim = messages.encode_claim(successor, successor.slots & ~state.table.unclaimed)
+    for link in state.links.values():
+        node = link.node
+        if node is None or node is successor or node.known_by_gossip or node.is_handshaking():
+            continue
+        if link.number < 0 or node.link_is_up:
+            sending.send_message(state, link.number, messages.UPDATE, [claim])
 
 
 def precedes_claim(state: ClusterState, sender: ClusterNode, record: NodeRecord) -> bool:

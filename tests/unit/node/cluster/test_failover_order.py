@@ -85,6 +85,15 @@ def test_the_old_primary_ignores_a_late_heartbeat_of_the_candidate() -> None:
     assert old.owner() == NEW
 
 
+def test_the_old_primary_passes_the_claim_on_before_its_new_role() -> None:
+    old = Node(OLD)
+    old.hear(2, Node(THIRD).heartbeat())
+    first = next(send for send in old.hear(1, fail_over()["claim"]) if send.link == -2)
+    message = messages.decode_message(parse(first.data), {})
+    assert message.kind == messages.UPDATE
+    assert [(each.id, each.config_epoch, each.slots) for each in message.records] == [(NEW, EPOCH, SLOTS)]
+
+
 def test_late_heartbeats_do_not_make_a_primary_idle_again():
     primary, voter = Node(OLD), Node(THIRD)
     myself, seen = primary.state.myself, voter.state.nodes[OLD]
