@@ -206,6 +206,8 @@ def reset(state: ClusterState, hard: bool, redirects: bool = False) -> None:
             remove_node(state, node)
     state.end_failovers()
     state.predecessor_id = ""
+    # The loaded data are gone, so no replica can have a newer version of them.
+    state.loaded_history_id = ""
     if hard:
         _reset_identity(state)
     state.todo |= SAVE | SAVE_DURABLY

@@ -3,8 +3,10 @@
 import attrs
 import pytest
 
+from tests.simulation.operating import demand
 from tests.simulation.persistence.stored_files import SHAPES, check_copies, check_unserved, run_tool, start, stop, write
 from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.servers import NODE_PORT
 
 pytestmark = pytest.mark.long
 
@@ -58,6 +60,30 @@ def test_a_late_replica_wins_unless_the_asynchronous_primary_has_had_a_write(sim
         write(system, "SET {b}old 3")
     start(system)
     check_copies(system, *((b"3", None) if is_written else (b"1", b"2")))
+
+
+def test_a_node_that_was_reset_does_not_hand_over_to_the_successor_of_its_loaded_data(simulate):
+    system = simulate(Deployment(shards=2, sentinels=0, mode="async", appendfsync="always"))
+    old, successor = system.shards[0]
+    write(system, "SET {b}old 1")
+    old.terminate()
+    system.expect(lambda: not old.is_ready, "the stop")
+    demand(system, successor, "CLUSTER", "FAILOVER", "TAKEOVER")
+    system.wait_until_whole(without=frozenset([old]))
+    demand(system, successor, "SET", "{b}new", 2)
+    successor.kill()
+    old.start()
+    system.expect(lambda: old.is_ready and not old.is_primary, "the news of the failover")
+    demand(system, old, "CLUSTER", "RESET", "HARD")
+    successor.start()
+    system.world.run(5000)
+    for words in (["FLUSHALL"], ["CLUSTER", "RESET", "HARD"], ["CLUSTER", "MEET", old.address, NODE_PORT]):
+        demand(system, successor, *words)
+    demand(system, old, "CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    system.world.run(5000)
+    demand(system, successor, "CLUSTER", "REPLICATE", old.state.myself.id)
+    system.world.run(5000)
+    assert (old.is_primary, successor.is_primary) == (True, False)
 
 
 @pytest.mark.release(but_every=5)
