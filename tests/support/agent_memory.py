@@ -28,7 +28,9 @@ def our_client(servers, **options):
 
 class WithOurClient:
     def __init__(self, servers):
-        self.client = our_client(servers, decode_responses=True)
+        # A single server has no receipts.
+        retry_lost = "auto" if isinstance(servers, LocalCluster | LocalSentinels) else "safe"
+        self.client = our_client(servers, decode_responses=True, retry_lost=retry_lost)
 
     def create(self):
         fields = TagField("$.user", "user"), TextField("$.text", "text"), VectorField("$.at", "vector", **_VECTOR)
