@@ -194,21 +194,26 @@ class Call:
 
 
 _UNSENT: Final = Decision.RETRY_NOW
+_EXEC: Final = pack_command(("EXEC",))
+# By whether the transaction only reads.
+_TRANSACTION_INFO: Final = {False: CommandInfo(()), True: CommandInfo((), frozenset({"readonly"}))}
 
 
 class TransactionCall(Call):
     """MULTI, some commands and EXEC. They are sent and retried together, and the reply is that of EXEC."""
 
     def __init__(self, calls: Sequence[Call], slot: int | None) -> None:
-        reads_only = all(call.info.reads_only for call in calls)
-        super().__init__(("MULTI",), slot, CommandInfo((), frozenset({"readonly"} if reads_only else ())))
+        reads_only, requests = True, []
         for call in calls:
             if call.script is not None:
                 call.send_source()
+            reads_only &= call.info.reads_only
+            requests.append(call.request)
+        super().__init__(("MULTI",), slot, _TRANSACTION_INFO[reads_only])
         self.calls = calls
         self.primary_only = True
         self.reply_count = len(calls) + 2
-        self.request = b"".join([self.request, *(call.request for call in calls), pack_command(("EXEC",))])
+        self.request = b"".join([self.request, *requests, _EXEC])
 
     @property
     def keys(self) -> list[bytes] | None:
@@ -216,9 +221,9 @@ class TransactionCall(Call):
         return None if None in groups else [key for keys in groups for key in keys or ()]
 
     def reply_from(self, replies: list[Reply]) -> Reply:
-        errors = [reply for reply in replies if isinstance(reply, ErrorReply)]
-        if not errors or errors[-1] is not replies[-1]:
+        if not isinstance(replies[-1], ErrorReply):
             return replies[-1]
+        errors = [reply for reply in replies if isinstance(reply, ErrorReply)]
         if errors[0] is replies[0]:
             return ErrorReply(f"ERR the server has refused MULTI, so the commands ran one by one: {errors[0]}")
         # The first error says why EXEC was refused. The router must see it if it is one such as MOVED.

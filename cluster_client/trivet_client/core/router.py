@@ -56,7 +56,12 @@ class Router:
         ends = [first for first, _ in topology.ranges[1:]] + [SLOT_COUNT]
         for (first, shard), end in zip(topology.ranges, ends, strict=True):
             primary = None if shard is None or shard.primary in topology.failed else shard.primary
-            self.primary_of += [primary] * (end - first)
+            slots = [primary] * (end - first)
+            # One server has one range. Each new client would pay for a copy of it.
+            if first:
+                self.primary_of += slots
+            else:
+                self.primary_of = slots
 
     def confirm_moves(self) -> bool:
         """After a search, follow each waiting MOVED whose sender still has the slot. Return whether any has waited."""

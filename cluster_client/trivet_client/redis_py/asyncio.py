@@ -76,7 +76,7 @@ class Connection(redis.asyncio.Connection):
         ours, theirs = divide(arguments)
         super().__init__(**theirs)  # type: ignore[no-untyped-call, unused-ignore]
         ours["protocol"] = int(self.protocol)
-        self._settings = settings_of(ours, is_async=inspect.iscoroutinefunction(Connection.connect))
+        self._settings = settings_of(ours, is_async=_IS_ASYNC)
         self._first_attributes = {name: getattr(self, name, None) for name in SHARED}
         self._conversation: Conversation | None = None
         self._disconnects = 0
@@ -423,3 +423,6 @@ async def _wait(conversation: Conversation, timeout_s: float | None) -> bool:
         return await conversation.wait(math.inf if timeout_s is None else timeout_s)
     except ClientError as error:
         raise for_redis_py(error) from None
+
+
+_IS_ASYNC: Final = inspect.iscoroutinefunction(_wait)

@@ -47,8 +47,12 @@ class Plan(NamedTuple):
     join: Callable[[list[Reply]], Reply] = _first
 
     def reply(self) -> Reply:
-        outcomes = [call.outcome for call in self.calls]
-        return next((each for each in outcomes if isinstance(each, Exception)), None) or self.join(outcomes)
+        outcomes = []
+        for call in self.calls:
+            if isinstance(call.outcome, Exception):
+                return call.outcome
+            outcomes.append(call.outcome)
+        return self.join(outcomes)
 
     def refusal(self) -> Reply:
         """Return why the command was not queued in a transaction, or None."""

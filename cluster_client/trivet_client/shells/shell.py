@@ -256,11 +256,14 @@ class Shell(ABC):
             unclaimed()
 
     def _look_up(self, link: Link) -> Targets:
-        """A slow name server must not use up the time to connect."""
+        """A slow name server must not use up the time to connect.
+
+        This thread only sets a number that ticks read, so it needs no post(), which would wake the shell twice.
+        """
         started_at = self.now()
-        self.post(partial(link.looking_up, LONGEST_LOOKUP_S))
+        link.looking_up(LONGEST_LOOKUP_S)
         targets = look_up(link.address)
-        self.post(partial(link.looking_up, self.now() - started_at))
+        link.looking_up(self.now() - started_at)
         return targets
 
     def _opened(self, link: Link, sock: socket.socket, unclaimed: Any) -> None:
