@@ -81,6 +81,17 @@ def test_the_receipt_of_an_unsaved_write_waits_for_the_disk(node):
     assert node.call("RECEIPTS", "RESUME", session, 0, 1) == [1, [b"+OK\r\n"]]
 
 
+def test_no_session_begins_that_a_restart_would_forget(node):
+    assert node.connect().send_request("SET", "changed", VALUE) == b""
+    assert node.connect().run("RECEIPTS OPEN") == FULL
+    # The proxy then reads without a session.
+    assert node.connect().run("RECEIPTS OPEN NOWAIT") is None
+    node.storage.write_error = 0
+    node.world.run(1500)
+    session = node.connect().run("RECEIPTS OPEN")
+    assert node.restart().call("RECEIPTS", "RESUME", session, 0, 1) == [0, []]
+
+
 def fill(servers, error=errno.ENOSPC):
     for server in servers:
         server.storage.write_error = error

@@ -44,8 +44,12 @@ def open_(server: Server, client: Client, arguments: list[bytes]) -> None:
     if b"SYNC" in options and server.config.replication_mode != "sync":
         raise CommandError(b"NOSYNC This node does not use synchronous replication")
     _require_new_session(server, client)
-    if server.checks & CHECK_PAUSED != 0 and b"NOWAIT" in options:
+    disk_error = server.aof.unsaved.reason
+    if (server.checks & CHECK_PAUSED != 0 or disk_error) and b"NOWAIT" in options:
         client.reply.null()
+    elif disk_error:
+        # A restart would forget the session, and the client could not learn that its requests have not run.
+        raise CommandError(errors.aof_not_written(disk_error))
     else:
         client.reply.bulk(receipts.open_session(server, client, b"ORDERED" in options))
 
