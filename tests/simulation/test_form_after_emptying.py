@@ -3,6 +3,7 @@
 import pytest
 
 from trivet_deploy.admin.cluster.formation import NotReady
+from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.internal.selftest.tools import Tools
 
@@ -174,3 +175,19 @@ def test_a_replaced_primary_has_an_old_copy_if_its_successor_has_returned_empty(
     assert promotions == ([former.address] if remedy == "form" else [])
     system.wait_until_whole()
     assert [system.call(node, "DBSIZE") for node in (former, successor)] == [1, 1]
+
+
+def test_an_emptied_node_with_old_keys_rejoins_if_the_operator_follows_the_advice(simulate):
+    system, _, _ = start(simulate, Deployment(shards=2, appendfsync="always"))
+    node = system.nodes[0]
+    old_files = {path: data for path, data in node.storage.files().items() if path.startswith("appendonlydir")}
+    empty(node)
+    system.expect(lambda: node.is_ready, "the start")
+    node.kill()
+    for path, data in old_files.items():
+        node.storage.put(path, data)
+    node.start()
+    system.wait_until_whole(without=frozenset([node]))
+    assert system.call(node, "DBSIZE") == 1
+    system.operator.complete(Operator(system).form())
+    assert_whole(system)

@@ -131,10 +131,19 @@ class Operator:
         await self._repeat(add, but=node)
 
     async def form(self) -> None:
-        """`trivet form`, which takes back a node that has lost its disk."""
-        await self._repeat(
-            lambda _: self._tools.form([[node] for node in self.system.nodes], timeout_s=_PATIENCE_S - 1)
-        )
+        """`trivet form`, which takes back a node that has lost its disk.
+
+        If old files were put into that node, `form` does not delete their keys, and the operator follows its advice.
+        """
+
+        async def advised_form(_: SimulatedNode) -> None:
+            for node in self._reachable(self.system.nodes):
+                if self.problem.endswith(f" {node.address}:{NODE_PORT} has keys. Empty it first, by FLUSHALL"):
+                    self.problem = ""
+                    await self._succeeds(node, "FLUSHALL")
+            await self._tools.form([[node] for node in self.system.nodes], timeout_s=_PATIENCE_S - 1)
+
+        await self._repeat(advised_form)
 
     async def forget(self, node_id: str) -> None:
         """`trivet cluster remove-node` for a node that is gone. A node that has missed it is told when it is back."""
