@@ -21,6 +21,7 @@ from django.utils.module_loading import import_string
 
 from trivet_client.sync import BaseClient, Client, ClusterClient
 from trivet_client.urls import move_into_url
+from trivet_wire.glob import glob_escape
 
 __all__ = ["Cache", "ClusterCache"]
 
@@ -126,7 +127,7 @@ class Cache(BaseCache):  # type: ignore[misc]
         in_any_version = f"{re.escape(other_start)}.*{re.escape(other_end)}".replace(_SOME_VERSION, r"-?\d+")
         own = re.compile(f"{re.escape(start)}.*{re.escape(end)}|{in_any_version}".encode(), re.DOTALL)
         fixed_start = _common_start([start, other_start.partition(_SOME_VERSION)[0]])
-        names = filter(own.fullmatch, self.client.scan_iter(re.sub(r"[][*?\\]", r"\\\g<0>", fixed_start) + "*", 1000))
+        names = filter(own.fullmatch, self.client.scan_iter(glob_escape(fixed_start.encode()) + b"*", 1000))
         while some := list(islice(names, 1000)):
             self.client.unlink(*some)
         return True

@@ -34,6 +34,17 @@ def test_a_script_without_keys_does_not_pass_off_one_shard_as_all(connect, url, 
     assert r.eval("return redis.call('keys', KEYS[1])", 1, "{t}*") == [b"{t}a"]
 
 
+@pytest.mark.parametrize("options", [{}, {"key_prefix": "app:"}])
+@pytest.mark.parametrize("write", [("EVAL", COUNT, 0), ("MSET", "job", 1, "other job", 2)])
+def test_a_pipeline_announces_no_job_after_a_write_that_the_client_refuses(connect, url, options, write):
+    r = connect(url, **options)
+    pipeline = r.pipeline(transaction=False).execute_command(*write).rpush("queue", "job")
+    refused, push = pipeline.execute(raise_on_error=False)
+    assert isinstance(refused, redis.ResponseError)
+    assert f"an earlier {write[0]} has been refused" in str(push)
+    assert r.llen("queue") == 0
+
+
 @pytest.mark.parametrize(
     ("script", "keys", "text"),
     [

@@ -4,6 +4,7 @@
 reaches to the end of the pattern, and the ends of a range may be swapped. An empty text only matches an empty pattern.
 """
 
+import re
 from typing import Final
 
 from mypy_extensions import i64
@@ -47,6 +48,11 @@ def glob_match(pattern: bytes, text: bytes) -> bool:
         at = star + 1
         position = star_position
     return True
+
+
+def glob_escape(text: bytes) -> bytes:
+    """Return the pattern that matches only this text."""
+    return re.sub(rb"[][*?\\]", rb"\\\g<0>", text)
 
 
 def literal_prefix(pattern: bytes) -> bytes:

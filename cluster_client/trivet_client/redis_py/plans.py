@@ -82,7 +82,7 @@ def plan_commands(
             # No node redirects such a command, so only a new topology shows a new shard.
             topology = topology or (yield dispatcher.refresh())
             planned.append((yield from _on_all(dispatcher, words, route, topology)))
-    return planned if in_transaction else without_false_announcements(maker, commands, planned)
+    return planned
 
 
 def without_false_announcements(maker: CallMaker, commands: Sequence[Words], plans: list[Plan]) -> list[Plan]:

@@ -17,11 +17,11 @@ from trivet_client.core.command_table import KNOWN_COMMANDS, CommandInfo
 from trivet_client.core.feeds import CHANNEL, PATTERN, Topic
 from trivet_client.dispatcher import Dispatcher
 from trivet_client.errors import ServerError
-from trivet_client.redis_py.plans import Plan, Steps, Words, plan_commands, refused, without_false_announcements
+from trivet_client.redis_py.plans import Plan, Steps, Words, plan_commands, refused
 from trivet_client.routes import matches_events, name_and_route
 from trivet_client.slots import key_slot
 from trivet_wire.command_facts import SCRIPTS
-from trivet_wire.glob import glob_match, literal_prefix
+from trivet_wire.glob import glob_escape, glob_match, literal_prefix
 from trivet_wire.reply_reader import Reply
 
 FLUSHES: Final = frozenset({b"FLUSHDB", b"FLUSHALL"})
@@ -78,10 +78,10 @@ class KeyPrefix:
 
     def scan_options(self, options: Words) -> Words:
         """Return the options of a SCAN that sees only this prefix. Of several patterns, a server takes the last."""
-        confined = [b"MATCH", _escaped(self.text) + b"*", *options]
+        confined = [b"MATCH", glob_escape(self.text) + b"*", *options]
         for at in range(3, len(confined), 2):
             if confined[at - 1].upper() == b"MATCH":
-                confined[at] = _escaped(self.text) + confined[at]
+                confined[at] = glob_escape(self.text) + confined[at]
         return confined
 
     def pattern_for(self, words: Words) -> bytes:
@@ -92,7 +92,9 @@ class KeyPrefix:
                 raise ServerError("ERR syntax error")
         elif len(arguments) != (name == b"KEYS"):
             raise ServerError(f"ERR wrong number of arguments for '{name.lower().decode()}' command")
-        return _escaped(self.common if name == b"FLUSHALL" else self.text) + (arguments[0] if name == b"KEYS" else b"*")
+        return glob_escape(self.common if name == b"FLUSHALL" else self.text) + (
+            arguments[0] if name == b"KEYS" else b"*"
+        )
 
     def anchor(self, maker: CallMaker) -> Call:
         """Return a call that makes its transaction run where all keys of a prefix with a hash tag are.
@@ -122,7 +124,7 @@ class KeyPrefix:
             else:
                 [plan] = yield from plan_commands(dispatcher, [sent], allows_split, in_transaction)
             plans.append(self._without_prefix(plan, words[0].upper(), keys) if plan.calls else plan)
-        return plans if in_transaction else without_false_announcements(dispatcher.calls, commands, plans)
+        return plans
 
     def _command(self, words: Words, info: CommandInfo) -> tuple[Words, Words]:
         """Return the command for the server, and its keys. Raises ServerError if it cannot be kept in the prefix."""
@@ -243,7 +245,7 @@ class PrefixedTopics:
         if kind == b"subkeyspaceevent":
             rest = b"*" if is_pattern else rest.replace(b"|", b"|" + text, 1)
         elif kind not in _KEY_IN_MESSAGE:
-            rest = (_escaped(text) if is_pattern else text) + rest
+            rest = (glob_escape(text) if is_pattern else text) + rest
         return Topic(topic.kind, b"__%s@%s__:%s" % (kind, database, rest))
 
     def _own_event(self, kind: bytes, database: bytes, rest: bytes, payload: bytes) -> tuple[bytes, bytes] | None:
@@ -270,8 +272,3 @@ def _sort_patterns(words: Words) -> list[int]:
             places.append(at + 1)
         at += 2 if option in (b"BY", b"GET", b"STORE") else 1
     return places
-
-
-def _escaped(text: bytes) -> bytes:
-    """Return the glob pattern that matches only this text."""
-    return re.sub(rb"[][*?\\]", rb"\\\g<0>", text)

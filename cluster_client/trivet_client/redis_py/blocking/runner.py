@@ -13,7 +13,7 @@ from trivet_client.core.calls import Call, TransactionCall
 from trivet_client.errors import ClusterUnavailable, ConnectionLost, ServerError
 from trivet_client.redis_py import scripts
 from trivet_client.redis_py.blocking.sources import shared_dispatcher
-from trivet_client.redis_py.plans import Plan, Words, plan_commands
+from trivet_client.redis_py.plans import Plan, Words, plan_commands, without_false_announcements
 from trivet_client.redis_py.prefixes import FROM_KEYS, KeyPrefix
 from trivet_client.redis_py.replies import check_outcomes
 from trivet_client.redis_py.settings import Settings
@@ -88,7 +88,7 @@ class Runner:
         for at, words in enumerate(commands):
             if words[0].upper() in scripts.COMMANDS:
                 plans[at] = scripts.refusal(words, has_prefix, dispatcher.clustered) or plans[at]
-        return plans
+        return plans if in_transaction else without_false_announcements(dispatcher.calls, commands, plans)
 
     def replies(self, commands: Sequence[Words], plans: Sequence[Plan]) -> list[Reply]:
         """Return the replies of plans that have run."""
