@@ -6,9 +6,12 @@ meet only one request, and no pool of the application would run empty.
 
 import os
 import re
+import time
 from bisect import insort
 from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from email.utils import mktime_tz, parsedate_tz
 from functools import cache
 from http import HTTPStatus
 from http.cookiejar import CookieJar, DefaultCookiePolicy
@@ -37,9 +40,6 @@ _TURN_PAUSE_S: Final = 0.05
 _ABOUT_DATA: Final = frozenset(range(300, 500)) - {HTTPStatus.TOO_MANY_REQUESTS}
 _BODY_BYTES_MAX: Final = 1024 * 1024
 _WITH_METHOD: Final = re.compile(r"([A-Z]+) +(\S+)(?: +(.*))?", re.DOTALL)
-_EXPIRY: Final = re.compile(r";\s*(?:expires|max-age)\s*=[^;]*", re.IGNORECASE)
-_DOMAIN: Final = re.compile(r";\s*domain\s*=\s*\.?([^;\s]+)", re.IGNORECASE)
-_INVALID_AGE: Final = re.compile(r";\s*max-age\s*=(?!\s*-?\d+\s*(?:;|$))[^;]*", re.IGNORECASE)
 # How many probes of a page show whether it uses Redis. Fewer than the minimum say nothing.
 _TRACED_MIN: Final = 3
 _TRACED_MAX: Final = 10
@@ -134,18 +134,38 @@ class _Cookies:
         return "; ".join([*given, *current.headers.get_list("cookie")])
 
     def receive(self, set_cookie: str, url: httpx.URL) -> None:
-        """Follow a Set-Cookie header as a browser does (RFC 6265), where http.cookiejar has older rules."""
-        set_cookie = _INVALID_AGE.sub("", set_cookie)
-        # An address, or a name such as `localhost`, can have cookies only for itself.
-        if (domain := _DOMAIN.search(set_cookie)) and not re.search(r"\.\D[^.]*$", url.host):
-            if domain[1].lower() != url.host:
+        """Follow a Set-Cookie header as a browser does (RFC 6265).
+
+        http.cookiejar has older rules, and drops a cookie for an attribute that a browser ignores, such as `Domain=`.
+        So it gets only the attributes that count.
+        """
+        pair, *rest = set_cookie.split(";")
+        attributes = {name.strip().lower(): value.strip() for name, _, value in (each.partition("=") for each in rest)}
+        if "=" not in pair:
+            return
+        if (path := attributes.get("path", "")).startswith("/"):
+            pair += f"; Path={path}"
+        if domain := attributes.get("domain", "").removeprefix(".").lower():
+            # An address, or a name such as `localhost`, can have cookies only for itself.
+            if re.search(r"\.\D[^.]*$", url.host):
+                pair += f"; Domain={domain}"
+            elif domain.strip("[]") != url.host:
                 return
-            set_cookie = _DOMAIN.sub("", set_cookie)
-        for cookies, text in ((self._current, set_cookie), (self._ever, _EXPIRY.sub("", set_cookie))):
+        for cookies, text in ((self._current, pair + _max_age(attributes)), (self._ever, pair)):
             headers = httpx.Headers({"set-cookie": text}, encoding="latin-1")
             response = httpx.Response(HTTPStatus.OK, headers=headers, request=httpx.Request("GET", url))
             response.headers.encoding = "latin-1"
             cookies.extract_cookies(response)
+
+
+def _max_age(attributes: Mapping[str, str]) -> str:
+    """Return a cookie's expiry as an attribute, or an empty text if it has no valid one."""
+    with suppress(ValueError):
+        return f"; Max-Age={int(attributes.get('max-age', ''))}"
+    with suppress(ValueError, OverflowError):
+        if date := parsedate_tz(attributes.get("expires", "")):
+            return f"; Max-Age={int(mktime_tz(date) - time.time())}"
+    return ""
 
 
 def _pairs(header: str) -> dict[str, str]:

@@ -135,6 +135,17 @@ async def test_a_probe_checks_the_certificate(nursery, monkeypatch, is_trusted):
         ("[::1]:8000", "sid=new", "sid=new"),
         ("web", "sid=new", "sid=new"),
         ("", "sid=new; Expires=never; Max-Age=", "sid=new"),
+        ("", "sid=new; Domain=; Path=/", "sid=new"),
+        ("shop.example", "sid=new; Domain; Path; Max-Age", "sid=new"),
+        ("[::1]:8000", "sid=new; Domain=[::1]", "sid=new"),
+        ("", 'sid=new; Version=1; Path="/"', "sid=new"),
+        ("", "sid=new; Version=2; Port=80", "sid=new"),
+        ("", "sid=new; Path=/elsewhere; path=/", "sid=new"),
+        ("", "sid=new; Expires=Fri, 31 Dec 9999 23:59:59 GMT", "sid=new"),
+        ("", "sid=x; Expires=Wed, 31 Dec 1969 23:59:59 GMT", None),
+        ("", "sid=x; Expires=Thu, 01-Jan-70 00:00:01 GMT", None),
+        ("", "sid=x; Expires=Mon, 01 Jan 0001 00:00:00 GMT", None),
+        ("", "sid", "sid=old"),
     ],
 )
 async def test_a_given_cookie_gives_way_only_to_one_that_a_browser_would_send(nursery, host, cookie, sent):
