@@ -17,7 +17,6 @@ from mypy_extensions import i64, u8
 
 from trivet_node.values.hashing import hash_of_part
 from trivet_node.values.listpack import has_at
-from trivet_wire.build import IS_COMPILED
 from trivet_wire.replies import ReplyBuffer
 
 ENTRY_MAX_BYTES: Final = 255
@@ -34,10 +33,6 @@ def find(pack: bytes, hashed: i64, key: bytes) -> tuple[i64, i64]:
     tag = hashed >> _TAG_SHIFT
     at: i64 = 0
     start: i64 = len(pack)
-    if not IS_COMPILED:
-        # A step for each head is slow. Begin at the first one that has the tag.
-        at = HEAD_BYTES * pack[::HEAD_BYTES].find(tag)
-        start -= sum(pack[2:at:HEAD_BYTES]) if at > 0 else 0
     # The lower bound lets the compiler drop its handling of negative indexes.
     while 0 <= at < start:
         length: i64 = pack[at + 2]
@@ -61,9 +56,6 @@ def seek(pack: bytes, index: i64) -> tuple[i64, i64]:
     """Return `at` and `start` of an entry that exists. The newest has the index 0."""
     at: i64 = 0
     start: i64 = len(pack)
-    if not IS_COMPILED:
-        at = index * HEAD_BYTES
-        start -= sum(pack[2:at:HEAD_BYTES])
     while 0 <= at <= index * HEAD_BYTES:
         length: i64 = pack[at + 2]
         start -= length
