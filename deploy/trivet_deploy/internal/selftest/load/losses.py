@@ -489,13 +489,12 @@ class Losses:
         saved_ms = self._saved_ms(node, life)
         lost = (before - self._values(node)) & self._select(lambda write: write.acknowledged_s * MS_PER_S >= saved_ms)
         self._grant(Reason.UNSAVED, node, lost - self._values(*self._system.nodes))
-        is_empty = not self._values(node) and not self._system.shape.shards
+        is_empty = not node.server.keyspace.size() and not self._system.shape.shards
         # A snapshot from before the first write has no keys, but is older data all the same.
         replication = node.server.replication
-        if not is_empty or replication.history.is_loaded or replication.recovery.torn_id or node.server.keyspace.size():
+        if not is_empty or replication.history.is_loaded or replication.recovery.torn_id:
             self._forgotten[node] |= lost
-        has_lost_all_keys = node.server.keyspace.size() == 0 < life.server.keyspace.size()
-        if is_empty and node.is_primary and (lost or has_lost_all_keys or not life.has_files):
+        if is_empty and node.is_primary and (life.server.keyspace.size() or not life.has_files):
             self._conditions.note_lost_files(node)
             self._note_empty(node)
         if node.is_primary and saved_ms != math.inf:
