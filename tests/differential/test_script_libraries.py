@@ -90,3 +90,16 @@ ODD_PACKS: Final = [
 )
 def test_odd_inputs_give_the_same(sides: tuple[EnginePeer, SocketPeer], body: str, cases: list[bytes]) -> None:
     assert_same(sides, body, cases)
+
+
+TOO_MANY: Final = pytest.mark.xfail(strict=True, reason="lupa passes at most 7,997 arguments to a Python function")
+
+
+@pytest.mark.parametrize("count", [7997, pytest.param(7998, marks=TOO_MANY)])
+def test_a_helper_forwards_a_long_list_to_a_command(sides: tuple[EnginePeer, SocketPeer], count: int) -> None:
+    body = (
+        "local function forward(...) return redis.call(...) end "
+        "local t = {} for i = 1, given - 2 do t[i] = i end "
+        "return forward('DEL', 'l') * 0 + forward('RPUSH', 'l', unpack(t))"
+    )
+    assert_same(sides, body, [b"%d" % count])
