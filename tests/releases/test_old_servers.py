@@ -57,6 +57,22 @@ def test_the_first_upgraded_node_of_an_old_cluster_with_a_password_names_the_rem
         wait_until(lambda: is_ok(first) and is_ok(second), TIMEOUT_S, "both nodes serve")
 
 
+@pytest.mark.parametrize(
+    "is_old", [False, pytest.param(True, marks=pytest.mark.xfail(strict=True, reason="only INFO tells 0.9 from 0.10"))]
+)
+def test_an_upgrade_needs_no_right_to_run_info(release, tmp_path, is_old):
+    """docs/security.md gives `masteruser` only these rights. A refusal would split such a cluster of 0.10."""
+    lines = ("user copier on >word +psync +replconf +ping", "masteruser copier", "masterauth word")
+    with cluster_of(release, tmp_path, 2, 0, *lines) as (first, second):
+        if is_old:
+            second.stop()
+            make_old(second).start()
+        upgrade(first)
+        wait_until(lambda: REFUSAL in first.log() or is_ok(first), TIMEOUT_S, "the decision")
+        assert (REFUSAL in first.log()) == is_old
+        assert is_old or f"{HOST}:{second.port} does not tell its release (NOPERM" in first.log()
+
+
 def test_a_sentinel_promotes_no_old_replica_and_the_check_names_it(release, tmp_path):
     primary = server_of(CHECKOUT, "node", tmp_path, "repl-diskless-sync-delay 0")
     replica = make_old(server_of(release, "node", tmp_path, f"replicaof {HOST} {primary.port}"))

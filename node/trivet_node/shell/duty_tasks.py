@@ -99,7 +99,10 @@ class BusTasks:
             bus.connected(effect.link, sock)
 
     async def _ask_info(self, effect: AskRelease) -> dict[str, str]:
-        """Return the fields of another node's INFO server; none if it does not tell them, so that it is admitted."""
+        """Return the fields of another node's INFO server; none if it does not tell them, so that it is admitted.
+
+        A refusal would split a cluster of 0.10 during its upgrade, because replication needs no right to run INFO.
+        """
         host, config, address = self._host, self._config, effect.address
         # A password that replicas send only with TLS must not go out without it.
         may_log_in = effect.is_member and (config.tls_cluster or not config.tls_replication)
@@ -112,6 +115,9 @@ class BusTasks:
                         await connection.call("AUTH", *auth_arguments(config.masteruser, config.masterauth))
                     reply = await connection.call("INFO", "server")
         except Exception as error:
-            host.log("verbose", f"The release of the node at {address} is unknown: {error!r}")
-            return {}
-        return info_fields(reply) if isinstance(reply, bytes) else {}
+            reply = error
+        if isinstance(reply, bytes):
+            return info_fields(reply)
+        unknown = f"The node at {address} does not tell its release ({str(reply) or 'no answer'})"
+        host.log("notice", f"{unknown}, and is admitted. Check that it runs 0.10 or later")
+        return {}
