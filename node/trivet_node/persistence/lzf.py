@@ -154,51 +154,6 @@ def decompress(data: bytes, size: int) -> bytes:
 
     The output is never more than 88 times as long as `data`, so a wrong `size` costs no memory.
     """
-    return decompress_by_words(data, size) if IS_COMPILED else decompress_by_slices(data, size)
-
-
-def decompress_by_slices(data: bytes, size: int) -> bytes:
-    """The form of decompress() for an interpreted node, in which a call for each byte would be slow."""
-    out = bytearray()
-    end = len(data)
-    position = written = 0
-    report_at = _REPORTED_BYTES
-    while position < end:
-        if written >= report_at:
-            report_at = written + _REPORTED_BYTES
-            PROGRESS.report()
-        control = data[position]
-        position += 1
-        if control < _LITERALS_MAX:
-            stop = position + control + 1
-            if stop > end:
-                raise LzfError("literal bytes are missing")
-            out += data[position:stop]
-            written += control + 1
-            position = stop
-            continue
-        length = (control >> 5) + 2
-        if length == _LENGTH_CONTINUES + 2 and position < end:
-            length += data[position]
-            position += 1
-        if position >= end:
-            raise LzfError("a copy is cut short")
-        distance = ((control & 0x1F) << 8) + data[position] + 1
-        position += 1
-        start = written - distance
-        if start < 0:
-            raise LzfError("a copy begins before the first byte")
-        out += out[start : start + length] if distance >= length else (out[start:] * (length // distance + 1))[:length]
-        written += length
-        if written > size:
-            raise LzfError("more bytes than announced")
-    if written != size:
-        raise LzfError("fewer bytes than announced" if written < size else "more bytes than announced")
-    return bytes(out)
-
-
-def decompress_by_words(data: bytes, size: int) -> bytes:
-    """The form of decompress() for a compiled node."""
     out = BytesWriter()
     end: i64 = len(data)
     position: i64 = 0

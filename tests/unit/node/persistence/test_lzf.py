@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.amount import scaled
 from tests.support.string_samples import sample
-from trivet_node.persistence.lzf import Compressor, LzfError, decompress, decompress_by_slices, decompress_by_words
+from trivet_node.persistence.lzf import Compressor, LzfError, decompress
 
 
 @pytest.mark.long
@@ -19,24 +19,6 @@ def test_compressed_data_can_be_decompressed(seed: int) -> None:
         compressed = compressor.compress(text, len(text) + len(text) // 32 + 4)
         assert decompress(compressed, len(text)) == text
         assert compressor.compress(text, len(compressed) - 1) == b""
-
-
-def outcome(form, data, size):
-    try:
-        return form(data, size)
-    except LzfError as error:
-        return str(error)
-
-
-def test_both_builds_decompress_alike() -> None:
-    rng, compressor = random.Random(0), Compressor()
-    for _ in range(100):
-        text = b"".join(rng.randbytes(rng.randint(1, 40)) * rng.randint(1, 9) for _ in range(2))
-        intact = compressor.compress(text, 2 * len(text) + 8)
-        assert decompress_by_slices(intact, len(text)) == text
-        at = rng.randrange(len(intact))
-        for data in (intact, intact[:at], intact[:at] + rng.randbytes(1) + intact[at + 1 :]):
-            assert outcome(decompress_by_slices, data, len(text)) == outcome(decompress_by_words, data, len(text))
 
 
 def test_nothing_comes_of_nothing() -> None:
