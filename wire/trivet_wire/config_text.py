@@ -85,6 +85,11 @@ def file_text(data: bytes, path: str | PurePath) -> str:
     return data.decode("utf-8-sig", "surrogateescape")
 
 
+def is_utf8(text: str) -> bool:
+    """Return whether a part of file_text() was valid UTF-8, unlike an `é` that an editor has saved in Latin-1."""
+    return to_bytes(text).decode(errors="replace") == text
+
+
 def lines_of(text: str) -> list[str]:
     """Split a file's text at the line ends of any system. Drop byte order marks, of which joined files have several."""
     return [line.lstrip(_BYTE_ORDER_MARK) for line in _LINE_END.split(text)]

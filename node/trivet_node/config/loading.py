@@ -18,7 +18,7 @@ from trivet_node.config.kinds import SettingError
 from trivet_node.config.options import list_without_effect
 from trivet_node.config.settings import SETTINGS, Config
 from trivet_wire.acl.newer_names import NEWER_COMMANDS
-from trivet_wire.config_text import lines_of, option_lines, without_secrets, words_of
+from trivet_wire.config_text import is_utf8, lines_of, option_lines, without_secrets, words_of
 from trivet_wire.newer_options import FIXED_OPTIONS, NO_EFFECT_REASONS, OLDER_NAMES, older_value, refusal
 from trivet_wire.version import REDIS_VERSION
 
@@ -106,6 +106,12 @@ class _Loader:
             stripped = line.strip(_BLANKS)
             if not stripped or stripped.startswith("#"):
                 continue
+            if not is_utf8(stripped):
+                # Values can be any bytes, and a rewrite may have stored them.
+                self.config.warnings.append(
+                    f"WARNING: line {number} of {source} is not text in UTF-8, so its bytes count as they are. "
+                    "If it has a password or a name with accents, save the file as UTF-8."
+                )
             try:
                 self._apply(stripped, source)
             except SettingError as error:

@@ -18,7 +18,7 @@ from trivet_sentinel.config.process_options import (
     apply_sentinel_directive,
 )
 from trivet_sentinel.config.redis_options import WITHOUT_EFFECT
-from trivet_wire.config_text import file_text, lines_of, option_lines, to_bytes, words_of
+from trivet_wire.config_text import file_text, is_utf8, lines_of, option_lines, words_of
 from trivet_wire.host.disk import Disk
 from trivet_wire.host.file_lock import FileInUse, FileLock
 
@@ -68,7 +68,7 @@ def _read_lines(disk: Disk, path: Path) -> list[str]:
         raise ConfigError(f"{path}: can't open config file: {error}") from error
     for place, line in _numbered(path, lines):
         # Comments can be in any encoding.
-        if _is_directive(line) and to_bytes(line).decode(errors="replace") != line:
+        if _is_directive(line) and not is_utf8(line):
             raise ConfigError(f"{place}: this is not text in UTF-8")
     return lines if lines[-1] else lines[:-1]
 

@@ -11,6 +11,10 @@ from tests.support.processes import HOST, ForkedServer, free_port
 from trivet_node.config.loading import load_config
 from trivet_node.config.rewriting import rewrite
 from trivet_node.config.settings import Config
+from trivet_sentinel.commands.table import CATALOG
+from trivet_wire.acl import file
+from trivet_wire.acl.selector import RuleError
+from trivet_wire.acl.users import Users
 from trivet_wire.config_text import config_lines, file_text
 
 pytestmark = pytest.mark.long
@@ -61,6 +65,17 @@ def test_a_file_in_utf_16_is_refused_by_its_name(tmp_path, module, directive, en
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
     assert (done.returncode, wide.read_bytes()) == (1, saved)
     assert any(str(wide) in line and "not text in UTF-8" in line for line in (done.stdout + done.stderr).splitlines())
+
+
+def test_a_password_in_another_encoding_is_named_as_the_cause():
+    text = file_text(f"{COMMENT}requirepass café\n".encode("cp1252"), "redis.conf")
+    [warning] = load_config(["/redis.conf"], lambda _: [text]).warnings
+    assert "line 2 of /redis.conf is not text in UTF-8" in warning
+    users = Users(CATALOG)
+    with pytest.raises(RuleError, match=r"users\.acl:1: the password is not text in UTF-8"):
+        file.load(users, "users.acl", lambda: "user ann on >café\n".encode("cp1252"))
+    file.load(users, "users.acl", "user ann on >café\n".encode)
+    assert users.find(b"ann") is not None
 
 
 def test_raw_bytes_and_the_zeros_of_a_power_failure_are_no_reason_to_refuse():

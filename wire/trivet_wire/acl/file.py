@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from trivet_wire.acl.selector import UNKNOWN_COMMAND, RuleError, is_valid_name
 from trivet_wire.acl.users import DEFAULT, User, Users
-from trivet_wire.config_text import config_line, file_text, lines_of, to_bytes, to_text
+from trivet_wire.config_text import config_line, file_text, is_utf8, lines_of, to_bytes, to_text
 
 _NOTHING_CHANGED = "WARNING: ACL errors detected, no change to the previously active ACL rules was performed"
 
@@ -41,12 +41,14 @@ def _load_line(users: Users, found: set[bytes], place: str, words: list[bytes]) 
     if name in found:
         return f"WARNING: Duplicate user '{to_text(name)}' found on line {place.rpartition(':')[2]}. "
     found.add(name)
+    if any(word.startswith(b">") and not is_utf8(to_text(word)) for word in words):
+        # No client that sends UTF-8 could log in. A saved file has only hashes.
+        return f"{place}: the password is not text in UTF-8: save the file as UTF-8, or give the password's hash. "
     try:
         users.load(name, words[2:])
     except RuleError as error:
-        if str(error) == UNKNOWN_COMMAND:
-            return f"{place}: Error in applying operation '{to_text(error.rule)}': {error}. "
-        return f"{place}: {error}. "
+        operation = f"Error in applying operation '{to_text(error.rule)}': " if str(error) == UNKNOWN_COMMAND else ""
+        return f"{place}: {operation}{error}. "
     return ""
 
 
