@@ -8,6 +8,7 @@ import base64
 import json
 import random
 import resource
+import shutil
 import string
 import subprocess
 import sys
@@ -122,7 +123,9 @@ def _works(server: Server, command: list[str], scratch: Path, with_tools: bool) 
     # A start also costs something without data.
     with running("empty", command, scratch) as empty:
         start_s = empty.cpu_s()
-    with running("loaded", command, scratch, place=_directory_of(server)) as loaded:
+    # Two nodes cannot share a directory.
+    copy = shutil.copytree(_directory_of(server), scratch / f"copy-{server.port}", dirs_exist_ok=True)
+    with running("loaded", command, scratch, place=copy) as loaded:
         yield _LOAD, loaded.cpu_s() - start_s
         _require_keys(loaded.key_count(), keys, _LOAD)
     if not with_tools:
