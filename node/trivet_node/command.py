@@ -72,6 +72,8 @@ FLAG_NAMES: Final[list[tuple[int, str]]] = [
     (MOVABLE_KEYS, "movablekeys"),
 ]
 
+_QUICK_ARGUMENTS_MAX: Final = 1000
+
 # The replies of these commands depend on data or confirm a write, although their flags do not say so.
 _SHOWING_DATA: Final = frozenset(
     [
@@ -227,6 +229,8 @@ class Command:
         self.is_dataless: bool = (
             self.is_keyless and flags & (WRITE | READONLY | MAY_REPLICATE) == 0 and name not in _SHOWING_DATA
         )
+        # Its reply shows only the keys that it names.
+        self.reads_named_keys: bool = len(keys) > 0 and flags & (READONLY | FINDS_KEYS) == READONLY
         # The slot depends on the names of shard channels, not on keys.
         self.uses_shard_channels: bool = (
             like.uses_shard_channels if like else len(keys) > 0 and all("not_key" in spec.flags for spec in keys)
@@ -289,6 +293,13 @@ class Command:
         for spec in self.key_specs:
             spec.add_keys(arguments, keys)
         return keys
+
+    def quick_keys(self, arguments: list[bytes]) -> list[bytes] | None:
+        """Return keys(), or None if there are none, or if it would take long to look at them."""
+        if self.has_single_key:
+            return [arguments[1]]
+        keys = self.keys(arguments) if len(arguments) <= _QUICK_ARGUMENTS_MAX else []
+        return keys if keys else None
 
     def has_keys(self) -> bool:
         """Return whether the command can have keys."""

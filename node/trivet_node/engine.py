@@ -42,6 +42,7 @@ from trivet_node.keyspace.prefetch import PREFETCHED_KEYS_MAX, Prefetcher, is_wo
 from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.references import LARGE_BYTES
 from trivet_node.replication.primary_link import PrimaryLinkState
+from trivet_node.replication.recent_writes import RecentWrites
 from trivet_node.replication.writes import is_write
 from trivet_node.server import cron
 from trivet_node.server.checks import end_frozen_view
@@ -70,7 +71,7 @@ from trivet_node.server.state import (
     CHECK_SUSPENDED,
     Server,
 )
-from trivet_node.server.synchronous.output_commit import let_pass
+from trivet_node.server.synchronous.output_commit import let_pass, note_read
 from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors
 from trivet_wire.http_requests import HTTP_WARNING, HTTP_WORDS
@@ -112,6 +113,7 @@ class Engine:
         # The clients whose turn has ended before their requests.
         self.unfinished: deque[Client] = deque()
         self._prefetcher: Prefetcher = Prefetcher()
+        self._recent_writes: RecentWrites = server.propagation.recent
 
     def feed(self, client: Client, data: bytes) -> None:
         """Add bytes that a client has sent, and run every request that they complete."""
@@ -184,10 +186,12 @@ class Engine:
                         self._prefetch(client, arguments)
                         until_prefetch = _PREFETCHED_REQUESTS
                     command = self._recent_command if arguments[0] == self._recent_name else self._look_up(arguments)
-                    if client.numbering is None:
-                        self._execute(client, command, arguments)
+                    if self._recent_writes.has_unconfirmed and command is not None and command.reads_named_keys:
+                        begin: i64 = len(client.reply)
+                        self._dispatch(client, command, arguments)
+                        note_read(self.server, client, command, arguments, begin)
                     else:
-                        self._execute_numbered(client, client.numbering, command, arguments)
+                        self._dispatch(client, command, arguments)
                     if stopwatch.started_us > end_us:
                         self._end_turn(client, arguments)
                         break
@@ -200,6 +204,12 @@ class Engine:
         client.has_turn = False
         if client.numbering is not None:
             numbered.end_turn(self.server, client, client.numbering)
+
+    def _dispatch(self, client: Client, command: Command | None, arguments: list[bytes]) -> None:
+        if client.numbering is None:
+            self._execute(client, command, arguments)
+        else:
+            self._execute_numbered(client, client.numbering, command, arguments)
 
     def answer_while_busy(self, client: Client) -> bool:
         """Reply to what a sentinel has sent, in the middle of other work. Return whether no request is left."""

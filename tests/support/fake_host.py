@@ -240,6 +240,10 @@ class FakeAof(AofControl):
     def start_sync(self) -> None:
         self.host.actions.append("start sync")
 
+    def finish_sync(self) -> str:
+        self.host.actions.append("finish sync")
+        return ""
+
     def give_up(self) -> None:
         raise SystemExit(1)
 

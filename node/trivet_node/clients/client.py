@@ -104,6 +104,8 @@ class Client:
         self.released: list[bytes] = []
         # How many bytes at the beginning of `reply` need not wait for the members. -1: see omit_reply().
         self.dataless_bytes: i64 = 0
+        # If `reply` ends at this position, it shows no write that a member may lack.
+        self.settled_position: i64 = 0
         # All of `reply` need not wait, with the part that the running request adds.
         self.runs_dataless_request: bool = False
         # Since when its output exceeds the soft limit of its class. 0: it does not.

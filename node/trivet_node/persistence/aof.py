@@ -62,13 +62,18 @@ NEVER: Final = "no"
 _WAIT_MAX_MS: Final = 2 * MS_PER_S
 # Nor does more than this wait: clients can send a gigabyte in that time.
 _WAIT_MAX_BYTES: Final = 16 * 1024 * 1024
+# If replies wait for a sync beside the event loop for longer than this, the node waits for it too. A node whose disk
+# hangs must fall silent, or the sentinels would never replace it.
+_BESIDE_MAX_MS: Final = 100
 
 
 @final
 class AofEffect:
-    def __init__(self, kind: int, text: str = "") -> None:
+    def __init__(self, kind: int, text: str = "", syncs_beside: bool = False) -> None:
         self.kind: int = kind
         self.text: str = text
+        # Of a WRITE: a START_SYNC follows it, whatever the policy is.
+        self.syncs_beside: bool = syncs_beside
 
 
 @final
@@ -87,6 +92,8 @@ class _OpenFile:
         self.is_unsynced: bool = False
         # Whether nothing was written since the start of a sync that has ended. Loaded files may not be on disk.
         self.is_on_disk: bool = False
+        # Whether the running sync is of this file.
+        self.is_syncing: bool = False
         # The replication offsets of the last write, of the running sync, and of the last one that has ended.
         self.written_offset: int = 0
         self.syncing_offset: int = 0
@@ -192,6 +199,10 @@ class AofMachine:
         """Return whether the files lack data. Until they have it, the node cannot be a member of an in-sync set."""
         return self.state == WAITS_FOR_BASE or self.has_gap()
 
+    def is_sync_overdue(self, now_ms: int) -> bool:
+        """Return whether the node must wait for the sync of flush_beside()."""
+        return self.is_syncing and now_ms - self._file.synced_ms >= _BESIDE_MAX_MS
+
     def is_rewrite_due(self, now_ms: int) -> bool:
         percentage = self._config.auto_aof_rewrite_percentage
         is_large = self.state == ON and self.size_bytes > self._config.auto_aof_rewrite_min_size
@@ -278,6 +289,13 @@ class AofMachine:
                 self.delayed_syncs += 1
         return [AofEffect(WRITE)]
 
+    def flush_beside(self) -> list[AofEffect]:
+        """Write the buffer, and sync it beside the event loop. The caller holds the replies until synced_offset().
+
+        While a sync runs, the buffer collects the writes for the next one. So a power failure tears only one write.
+        """
+        return [AofEffect(WRITE, "", True)] if self.buffer and not self.is_syncing else []
+
     def flush_and_sync(self, now_ms: int) -> list[AofEffect]:
         """Write and sync everything, whatever the policy is."""
         return [*self.flush(now_ms, True), AofEffect(SYNC)] if self.is_recording() else []
@@ -290,13 +308,18 @@ class AofMachine:
 
     def sync_ended(self, failure: str, now_ms: int) -> list[AofEffect]:
         """Handle the end of a START_SYNC. `failure` is empty if it succeeded."""
+        file = self._file
         if failure:
-            return self.failed(AofEffect(START_SYNC), failure, now_ms) + self.flush(now_ms, False)
-        self.is_syncing = False
-        self._set_errors(self._file.write_error, "")
-        self._synced_write = max(self._synced_write, self._syncing_write)
-        self._file.synced_offset = max(self._file.synced_offset, self._file.syncing_offset)
-        return self.flush(now_ms, False)
+            effects = self.failed(AofEffect(START_SYNC), failure, now_ms)
+        else:
+            effects = []
+            if file.is_syncing:
+                file.is_on_disk = not file.is_unsynced
+                file.synced_offset = file.syncing_offset
+            self._end_sync()
+            self._set_errors(file.write_error, "")
+            self._synced_write = max(self._synced_write, self._syncing_write)
+        return effects + self.flush(now_ms, False) if file.waits_since_ms != 0 else effects
 
     def opened(self, size_bytes: int, base_bytes: int) -> list[AofEffect]:
         """Begin to append to complete files."""
@@ -356,7 +379,7 @@ class AofMachine:
     def done(self, effect: AofEffect, now_ms: int, is_saving: bool) -> list[AofEffect]:
         """Handle the success of an effect."""
         if effect.kind == WRITE:
-            return self._written(now_ms, is_saving)
+            return self._written(now_ms, is_saving, effect.syncs_beside)
         if effect.kind == START_REWRITE:
             self.is_rewriting = True
             self.rewrites.started(now_ms)
@@ -387,7 +410,7 @@ class AofMachine:
             text = f"Can't use the primary's snapshot as AOF base file: {reason}. Writing a new one."
             return [AofEffect(WARN, text), *self._close_file()]
         if effect.kind == START_SYNC:
-            self.is_syncing = False
+            self._end_sync()
         if not self.is_recording():
             return [AofEffect(WARN, f"Error in a closed AOF file: {reason}")]
         file = self._file
@@ -418,7 +441,7 @@ class AofMachine:
             file.sync_error = sync_error
             self._changes.report()
 
-    def _written(self, now_ms: int, is_saving: bool) -> list[AofEffect]:
+    def _written(self, now_ms: int, is_saving: bool, syncs_beside: bool) -> list[AofEffect]:
         file = self._file
         self.size_bytes += self.buffer_bytes
         self.next_write += 1
@@ -426,7 +449,7 @@ class AofMachine:
         file.is_unsynced = True
         file.is_on_disk = False
         file.waits_since_ms = 0
-        effects = self._sync_if_due(now_ms, is_saving)
+        effects = self._start_sync(now_ms) if syncs_beside else self._sync_if_due(now_ms, is_saving)
         if file.write_error:
             self._set_errors("", file.sync_error)
             effects.append(AofEffect(WARN, "The append-only file can be written again."))
@@ -441,12 +464,19 @@ class AofMachine:
             return [AofEffect(SYNC)]
         if self.is_syncing or now_ms - file.synced_ms < MS_PER_S or (policy == NEVER and not file.sync_error):
             return []
-        self.is_syncing = True
+        return self._start_sync(now_ms)
+
+    def _start_sync(self, now_ms: int) -> list[AofEffect]:
+        file = self._file
+        self.is_syncing = file.is_syncing = True
         self._syncing_write = self.next_write - 1
         file.syncing_offset = file.written_offset
         file.is_unsynced = False
         file.synced_ms = now_ms
         return [AofEffect(START_SYNC)]
+
+    def _end_sync(self) -> None:
+        self.is_syncing = self._file.is_syncing = False
 
     def _rewrite_failed(self, now_ms: int) -> list[AofEffect]:
         # Commands without their base are of no use.

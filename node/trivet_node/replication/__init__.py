@@ -6,6 +6,7 @@
     backlog.py          the latest bytes of the stream, for partial synchronizations
     digest.py           which keys and channels a part of the stream concerns
     propagation.py      collects the effects of commands for the stream
+    recent_writes.py    which keys the unconfirmed writes of a synchronous primary have changed
     writes.py           which commands of a stream are writes
     replicas.py         on a primary: its replicas
     primary_link.py     on a replica: the link to its primary

@@ -13,6 +13,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
+from trivet_node.replication.recent_writes import RecentWrites
 from trivet_node.values.progress import PROGRESS, encode_with_progress, release, with_progress
 from trivet_wire.replies import encode_command
 
@@ -32,6 +33,7 @@ class Propagation:
 
     def __init__(self) -> None:
         self.enabled: bool = False
+        self.recent: RecentWrites = RecentWrites()
         self._is_needed: bool = False
         self._suspensions: int = 0
         # The database that the stream has selected; -1 if the next effect needs a SELECT.
@@ -90,28 +92,34 @@ class Propagation:
         """Delete the commands of rewrite_as() after a handler has failed."""
         self._substitute, self._is_message = None, False
 
-    def add_substitute(self, database: int) -> None:
-        """Add the commands of rewrite_as(), if any, as effects in a database."""
+    def add_substitute(self, database: int, keys: list[bytes] | None) -> None:
+        """Add the commands of rewrite_as(), if any, as effects in a database. `keys` are as for add()."""
         commands = self._substitute
         self._substitute = None
+        if commands and not self._is_message:
+            self.recent.note(keys)
         if isinstance(commands, bytes):
-            self.add(database, commands)
+            self._add(database, commands)
         elif commands is not None and len(commands) > _JOINED_COMMANDS:
             # XREADGROUP has a command for each entry. The result still has several effects, and so is a transaction.
             for start in range(0, len(commands), _JOINED_COMMANDS):
                 part = commands[start : start + _JOINED_COMMANDS]
-                self.add(database, b"".join([encode_with_progress(command) for command in part]))
+                self._add(database, b"".join([encode_with_progress(command) for command in part]))
                 PROGRESS.report()
             release(commands)
         elif commands is not None:
             had_write = self.has_write
             for command in commands:
-                self.add(database, encode_with_progress(command))
+                self._add(database, encode_with_progress(command))
             if self._is_message:
                 self.has_write, self._is_message = had_write, False
 
-    def add(self, database: int, encoded: bytes) -> None:
-        """Add one write, encoded as a request."""
+    def add(self, database: int, encoded: bytes, keys: list[bytes] | None = None) -> None:
+        """Add one write, encoded as a request. It has changed only `keys`; None if it may have changed any."""
+        self.recent.note(keys)
+        self._add(database, encoded)
+
+    def _add(self, database: int, encoded: bytes) -> None:
         self.has_write = True
         if self.targets == TO_ALL and not self.has_effects():
             self._single, self._single_database = encoded, database
@@ -125,6 +133,8 @@ class Propagation:
 
     def add_deletion(self, database: int, key: bytes, fields: list[bytes]) -> None:
         """Add the deletion of an expired key, or of its expired `fields`. It goes to all targets."""
+        if self.recent.is_on:
+            self.recent.note([key])
         request = [b"HDEL", key, *fields] if fields else [b"DEL", key]
         self._listed().append((database, encode_command(request), TO_ALL))
 

@@ -229,6 +229,10 @@ class AofControl:
         """Write everything to disk beside the event loop. At the end aof.sync_ended() is called. Raises OSError."""
         raise NotImplementedError
 
+    def finish_sync(self) -> str:
+        """Block until the sync of start_sync() has ended, if there is one. Return its failure, or an empty text."""
+        raise NotImplementedError
+
     def give_up(self) -> None:
         """End the process at once, without replies to the clients."""
         raise NotImplementedError

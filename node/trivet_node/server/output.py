@@ -2,7 +2,8 @@
 
 file        Writes are in the append-only file before any output leaves; on disk with `appendfsync always`.
             If the disk refuses them, see persistence/full_disk.py.
-members     With synchronous replication, output waits for the members: see synchronous/machine/held_replies.py.
+members     With synchronous replication, output waits for the members, and for this node's sync, which runs meanwhile:
+            see synchronous/machine/held_replies.py.
 absence     Without it, a primary of a cluster that was stopped during a burst withholds the replies, until
             the other nodes confirm that it still owns its slots. Otherwise it closes these clients.
 """
@@ -12,7 +13,7 @@ from trivet_node.server.cluster import holds_writes, owns_slots, send_publicatio
 from trivet_node.server.persistence import aof, aof_history, full_disk
 from trivet_node.server.replication import bookmarks, witnesses
 from trivet_node.server.state import Server
-from trivet_node.server.synchronous.output_commit import close_held, end_burst, sort_output
+from trivet_node.server.synchronous.output_commit import close_held, end_burst, sort_output, syncs_beside
 
 
 def prepare(server: Server) -> None:
@@ -21,7 +22,9 @@ def prepare(server: Server) -> None:
         bookmarks.end_burst(server)
     if server.aof.is_timed:
         aof_history.stamp(server)
-    if server.aof.buffer:
+    if (server.aof.buffer or server.aof.is_syncing) and syncs_beside(server):
+        aof.flush_beside(server)
+    elif server.aof.buffer:
         aof.flush(server)
     if server.aof.buffer or server.aof.unsaved.reason or server.aof.unsaved.has_member_failed:
         full_disk.follow(server, close_held)

@@ -13,6 +13,7 @@ from trivet_node.persistence.aof_reader import OMISSION_MARK, RECEIPTS_MARK
 from trivet_node.persistence.aux_fields import NO_POINT, history_annotation
 from trivet_node.replication.replicas import ONLINE, RECEIVES_SNAPSHOT, SNAPSHOT_UNDER_WAY, Replica
 from trivet_node.server.state import Server
+from trivet_wire.replies import encode_command
 
 # A ReplyBuffer takes a chunk of this size without copying it.
 _CHUNK_BYTES: Final = 64 * 1024
@@ -65,6 +66,9 @@ def _propagate_split(server: Server) -> bool:
         server.bookmarks.incomplete_until = server.replication.history.offset
         if for_stream:
             feed_stream(server, for_stream)
+        elif for_file and server.held_replies.is_on:
+            # A held reply waits for an offset, so each write to the file needs a new one.
+            feed_stream(server, encode_command([b"PING"]), has_write=False)
         server.aof.record_point(aof_point(server, False))
     return len(for_file) != 0 or len(for_stream) != 0
 

@@ -140,7 +140,7 @@ class Server:
             self.role, new_replication_id(random), self.monotonic_ms, self.changes
         )
         self.synchronous: SyncMachine = SyncMachine(run_id, random)
-        self.held_replies: HeldReplies = HeldReplies(self.changes)
+        self.held_replies: HeldReplies = HeldReplies(self.changes, self.propagation.recent)
         self.local_member: LocalMember = LocalMember()
         self.blocking: BlockedClients = BlockedClients()
         self.pauses: Pauses = Pauses(self.changes)

@@ -10,7 +10,6 @@ import errno
 import fnmatch
 import glob
 import math
-import threading
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -32,7 +31,7 @@ from trivet_node.shell.large_files import write_in_steps
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.saving import KeyspaceSaver, KeyspaceWriter, Saving, delay_s
 from trivet_wire.host.disk import TEMPORARY_PREFIX, temporary_path
-from trivet_wire.host.host import Host
+from trivet_wire.host.host import DiskThread, Host
 from trivet_wire.host.tasks import Nursery
 
 _COPY_BYTES: Final = 1024 * 1024
@@ -75,20 +74,23 @@ class AofFiles(AofControl):
         self._size = 0
         # A failed write has left a part of its data behind that size.
         self._is_torn = False
-        # The kernel reports an error to only one of two syncs. So they take turns, and sync() also fails for an error
-        # of the thread that the event loop has not handled yet.
-        self._sync_lock = threading.Lock()
-        self._thread_failure = ""
+        # It exists from the first start_sync() on.
+        self._thread: DiskThread | None = None
+        self._is_syncing = False
         self._rewrite: Saving | None = None
         self._nursery: Nursery | None = None
 
     async def run(self) -> None:
-        """Wait for child processes and syncs until cancelled."""
+        """Wait for child processes until cancelled."""
         try:
             async with self._host.open_nursery() as self._nursery:
                 await self._host.sleep(math.inf)
         finally:
             self._nursery = None
+            if self._thread is not None:
+                self._reactor.unwatch_disk()
+                self._thread.close()
+                self._thread, self._is_syncing = None, False
             if self._server.shutdown.state == FINISHED:
                 self._record_ending()
 
@@ -217,18 +219,35 @@ class AofFiles(AofControl):
         server.aof.count_annotations(len(lines))
 
     def sync(self) -> None:
-        with self._sync_lock:
-            if self._thread_failure:
-                raise OSError(self._thread_failure)
-            self._disk.sync(self._open_file(), only_data=True)
+        # The kernel reports an error to only one of two syncs, so they take turns.
+        while self._is_syncing:
+            if failure := self.finish_sync():
+                raise OSError(failure)
+        self._disk.sync(self._open_file(), only_data=True)
 
     def start_sync(self) -> None:
         if self._nursery is None:
             self.sync()
             aof.sync_ended(self._server, "")
-        else:
-            # The file may be closed before the end of the sync.
-            self._nursery.start_soon(self._sync_beside, self._disk.duplicate(self._open_file()))
+            return
+        if self._thread is None:
+            self._thread = self._host.open_disk_thread()
+            self._reactor.watch_disk(self._thread.fileno())
+        # The file may be closed before the end of the sync.
+        file = self._disk.duplicate(self._open_file())
+        self._is_syncing = True
+        self._thread.start(lambda: self._sync_and_close(file))
+
+    def finish_sync(self) -> str:
+        failure = ""
+        if self._thread is not None and self._is_syncing:
+            self._is_syncing = False
+            try:
+                self._thread.finish()
+            except OSError as error:
+                failure = error.strerror or str(error)
+            aof.sync_ended(self._server, failure)
+        return failure
 
     def give_up(self) -> None:
         self._reactor.close_clients()
@@ -529,19 +548,12 @@ class AofFiles(AofControl):
         for file in replaced.files():
             self._checksums.earlier.pop(file.name, None)
 
-    async def _sync_beside(self, file: BinaryIO) -> None:
-        await self._host.wait_for_disk(lambda: self._sync_and_close(file))
-        failure, self._thread_failure = self._thread_failure, ""
-        aof.sync_ended(self._server, failure)
-
     def _sync_and_close(self, file: BinaryIO) -> None:
-        with self._sync_lock:
-            try:
-                self._disk.sync(file, only_data=True)
-            except OSError as error:
-                self._thread_failure = error.strerror or str(error)
-        with contextlib.suppress(OSError):
-            file.close()
+        try:
+            self._disk.sync(file, only_data=True)
+        finally:
+            with contextlib.suppress(OSError):
+                file.close()
 
     def _open_file(self) -> BinaryIO:
         """Return the file for commands. Raises OSError if none is open."""

@@ -137,6 +137,7 @@ class Reactor(SocketControl):
         self._dirty: i64 = 0
         self._burst_began_us: i64 = 0
         self._answers_sentinels: bool = False
+        self._disk_fd: int = -1
 
     def listen(self, sock: socket.socket) -> None:
         """Accept connections on a listening socket."""
@@ -150,6 +151,15 @@ class Reactor(SocketControl):
                 self.poller.unregister(fd)
                 del self._listeners[fd]
                 acceptor.listener.close()
+
+    def watch_disk(self, fd: int) -> None:
+        """Finish the sync of the append-only file in a burst whenever `fd` is readable."""
+        self._disk_fd = fd
+        self.poller.register(fd, READABLE)
+
+    def unwatch_disk(self) -> None:
+        self.poller.unregister(self._disk_fd)
+        self._disk_fd = -1
 
     def add(self, sock: socket.socket, client: Client) -> None:
         """Serve a connection as `client`. The socket does not block."""
@@ -266,6 +276,7 @@ class Reactor(SocketControl):
         self._burst_began_us = begin_us
         begin_ms: i64 = self._begin_burst() if busy is None else 0
         touched: list[ClientSocket] = []
+        self._finish_ended_sync(events)
         for fd, mask in events:
             entry = self._sockets.get(fd)
             if mask & BROKEN and entry is not None:
@@ -288,6 +299,12 @@ class Reactor(SocketControl):
             if is_duty_ready:
                 self.other_tasks.serve_duty_fd()
         return len(events) + unfinished
+
+    def _finish_ended_sync(self, events: list[tuple[int, int]]) -> None:
+        """Call this before the requests, because one of them can finish this sync and start the next."""
+        for fd, _ in events:
+            if fd == self._disk_fd:
+                self.engine.server.drivers.aof.finish_sync()
 
     def _begin_burst(self) -> i64:
         """Read the clocks, and return the monotonic time."""

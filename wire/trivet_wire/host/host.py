@@ -26,6 +26,22 @@ class Waitable(Protocol):
     def fileno(self) -> int: ...
 
 
+class DiskThread(Protocol):
+    """Does one piece of work on the disk at a time. For a poller, it is readable from the end of it until finish().
+
+    Unlike wait_for_disk(), it needs no turn of the scheduler, which would cost more than the fsync of a quick disk.
+    """
+
+    def fileno(self) -> int: ...
+
+    def start(self, work: Callable[[], None]) -> None: ...
+
+    def finish(self) -> None:
+        """Block until the work has ended. Raises what the work has raised."""
+
+    def close(self) -> None: ...
+
+
 class Host(ABC):
     """`pid` is the ID of the process."""
 
@@ -98,6 +114,9 @@ class Host(ABC):
     @abstractmethod
     async def wait_for_disk(self, work: Callable[[], T]) -> T:
         """Do work that blocks on the disk while other tasks run. It may run on another thread, and is not cancelled."""
+
+    @abstractmethod
+    def open_disk_thread(self) -> DiskThread: ...
 
     @contextlib.contextmanager
     def fail_after(self, seconds: float) -> Iterator[None]:

@@ -11,12 +11,13 @@ from typing import BinaryIO, Final, NoReturn, TypeVar
 
 import trio
 
-from trivet_wire.host.host import Host, Waitable
+from trivet_wire.host.host import DiskThread, Host, Waitable
 from trivet_wire.host.jobs import Job, Program
 from trivet_wire.host.sockets import Poller
 from trivet_wire.host.tasks import CancelScope, Event, Nursery
 from trivet_wire.process import clock, connecting, linux, listeners, log
 from trivet_wire.process.child import Child
+from trivet_wire.process.disk_thread import SystemDiskThread
 from trivet_wire.process.files import DISK
 from trivet_wire.process.poller import open_poller
 from trivet_wire.units import US_PER_S
@@ -78,6 +79,9 @@ class SystemHost(Host):
 
     async def wait_for_disk(self, work: Callable[[], T]) -> T:
         return await trio.to_thread.run_sync(work, limiter=self._disk_threads)
+
+    def open_disk_thread(self) -> DiskThread:
+        return SystemDiskThread()
 
     def lacks_address(self, address: str) -> bool:
         return listeners.lacks_address(address)

@@ -16,9 +16,9 @@ from trivet_deploy.servers.simulated_host.clock import MachineClock
 from trivet_deploy.servers.simulated_host.disk import SimulatedDisk, Storage
 from trivet_deploy.servers.simulated_host.jobs import SimulatedJob
 from trivet_deploy.servers.simulated_host.scheduler import Timer
-from trivet_deploy.servers.simulated_host.sockets import Interface, Poller, Socket
+from trivet_deploy.servers.simulated_host.sockets import Flag, Interface, Poller, Socket
 from trivet_deploy.servers.simulated_host.tasks import CancelScope, Event, Killed, Nursery, Task, Tasks
-from trivet_wire.host.host import Host, Waitable
+from trivet_wire.host.host import DiskThread, Host, Waitable
 from trivet_wire.host.jobs import Program
 from trivet_wire.host.sockets import BROKEN, READABLE, WRITABLE, ListenError
 from trivet_wire.units import MS_PER_S, US_PER_MS, US_PER_S
@@ -283,10 +283,15 @@ class SimulatedHost(Host):
         return Nursery(self._tasks)
 
     async def wait_for_disk(self, work: Callable[[], T]) -> T:
-        time_s = self._wait_for_sync_s(self._owner.storage.sync_ms) + self._random.random() / MS_PER_S
-        await self._tasks.sleep(time_s, is_shielded=True)
+        await self._tasks.sleep(self._disk_work_s(), is_shielded=True)
         with self._beside():
             return work()
+
+    def open_disk_thread(self) -> DiskThread:
+        return _DiskThread(self, self._owner.interface)
+
+    def _disk_work_s(self) -> float:
+        return self._wait_for_sync_s(self._owner.storage.sync_ms) + self._random.random() / MS_PER_S
 
     # Sockets.
 
@@ -357,3 +362,36 @@ class SimulatedHost(Host):
 
     def _wait_for_events(self, source: Socket | Poller, events: int) -> Awaitable[None]:
         return self._tasks.wait_for(lambda: source.events() & events, cast("list[Task]", source.waiters))
+
+
+class _DiskThread(Flag):
+    """Like the kernel, it goes on while the process is blocked or paused."""
+
+    def __init__(self, host: SimulatedHost, interface: Interface) -> None:
+        super().__init__(interface)
+        self._host = host
+        self._error: OSError | None = None
+
+    def start(self, work: Callable[[], None]) -> None:
+        self._host._call_later(self._host._disk_work_s(), lambda: self._end(work))
+
+    def finish(self) -> None:
+        host = self._host
+        host.is_stalled = not self.is_set and host.slow_until_us > host._scheduler.now_us
+        host._block_until(lambda: self.is_set)
+        self.is_set = host.is_stalled = False
+        error, self._error = self._error, None
+        if error is not None:
+            raise error
+
+    def _end(self, work: Callable[[], None]) -> None:
+        if not self._host.is_alive:
+            return
+        try:
+            with self._host._beside():
+                work()
+        except OSError as error:
+            self._error = error
+        self.is_set = True
+        self.changed()
+        self._host.wake()

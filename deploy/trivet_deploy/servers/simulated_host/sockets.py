@@ -33,7 +33,7 @@ class Interface:
         self.address = address
         self.listeners: dict[int, Listener] = {}
         # The open sockets, by descriptor.
-        self.sockets: dict[int, Listener | Socket] = {}
+        self.sockets: dict[int, _Base] = {}
         self.descriptors = itertools.count(10)
         interfaces[address] = self
 
@@ -120,6 +120,19 @@ class _Base:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+class Flag(_Base):
+    """A descriptor that is readable while it is set, as a pipe from another thread is."""
+
+    def __init__(self, interface: Interface) -> None:
+        super().__init__(interface, (interface.address, 0))
+        self.is_set = False
+        self.fd = next(interface.descriptors)
+        interface.sockets[self.fd] = self
+
+    def events(self) -> int:
+        return READABLE if self.is_set else 0
 
 
 class Listener(_Base):

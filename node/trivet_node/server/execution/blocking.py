@@ -80,7 +80,9 @@ def _try_to_serve(server: Server, wait: KeyWait, key: bytes) -> None:
         if failed:
             server.stats.count_error(client.reply.last_error)
         record_unblocked(server, wait, stopwatch.finish(begin_us), failed)
-    finish_command(server, client, wait.database.index, b"")
+    command = client.last_command
+    keys = command.quick_keys(wait.arguments) if served and command is not None and wait.arguments else None
+    finish_command(server, client, wait.database.index, b"", keys)
     server.call_depth -= 1
     if served:
         server.blocking.release(wait, size)

@@ -50,7 +50,9 @@ def call(server: Server, client: Client, command: Command, arguments: list[bytes
     # A command can also start the propagation, as a transaction with REPLICAOF NO ONE does. If it were left unfinished,
     # its substitute would take the place of the next write.
     if was_propagating or server.propagation.enabled:
-        _propagate(server, client, arguments, database.index, was_propagating and server.keyspace.dirty != dirty)
+        has_changed = was_propagating and server.keyspace.dirty != dirty
+        keys = command.quick_keys(arguments) if has_changed and server.propagation.recent.is_on else None
+        finish_command(server, client, database.index, _effect(server, client, arguments) if has_changed else b"", keys)
     server.call_depth -= 1
     command.calls += 1
     server.stats.commands_processed += 1
@@ -96,19 +98,20 @@ def call_observed(server: Server, client: Client, command: Command, arguments: l
         tracking.record_reads(server, client, command, arguments)
 
 
-def finish_command(server: Server, client: Client, database: i64, effect: bytes) -> None:
+def finish_command(server: Server, client: Client, database: i64, effect: bytes, keys: list[bytes] | None) -> None:
     """End a command of `client`: collect its effects, and propagate them if it is the outermost command.
 
     `effect` is the encoded request, or empty if the command changed nothing. It is replaced by what the handler gave to
     `propagation.rewrite_as()`. `database` is the index of the database that the command started in.
+    `keys` are those that it may have changed, or None for any.
     The effects of a client with a session wait for their receipts: see numbered.py.
     """
     collect_expired(server)
     propagation = server.propagation
     if propagation.has_substitute():
-        propagation.add_substitute(database)
+        propagation.add_substitute(database, keys)
     elif len(effect) != 0:
-        propagation.add(database, effect)
+        propagation.add(database, effect, keys)
     if server.call_depth == 1 and client.numbering is None:
         propagate(server, client)
 
@@ -134,12 +137,12 @@ def abandon_command(server: Server, depth: i64) -> None:
         end_frozen_view(server)
 
 
-def _propagate(server: Server, client: Client, arguments: list[bytes], database: i64, has_changed: bool) -> None:
-    effect = b""
-    if has_changed and not server.propagation.has_substitute():
-        is_in_parser = server.call_depth == 1 and len(arguments) <= LONG_ARRAY_LENGTH
-        effect = client.parser.raw() if is_in_parser else encode_with_progress(arguments)
-    finish_command(server, client, database, effect)
+def _effect(server: Server, client: Client, arguments: list[bytes]) -> bytes:
+    """Return the encoded request, or nothing if the handler has named a substitute."""
+    if server.propagation.has_substitute():
+        return b""
+    is_in_parser = server.call_depth == 1 and len(arguments) <= LONG_ARRAY_LENGTH
+    return client.parser.raw() if is_in_parser else encode_with_progress(arguments)
 
 
 def _call_without_touch(server: Server, client: Client, command: Command, arguments: list[bytes]) -> None:

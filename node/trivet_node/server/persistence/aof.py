@@ -2,6 +2,7 @@
 
     flush()               write the effects of the burst, before its replies leave
     store()               the same for synchronous replication, which must know the result
+    flush_beside()        the same for a primary that holds its replies until the sync has ended
     record_point()        record the present point of the replication history
     sync_ended()          the sync beside the event loop has ended
     started()             the files are loaded, and open for writing
@@ -111,6 +112,13 @@ def _begin_file(server: Server) -> None:
 def flush(server: Server, at_once: bool = False) -> None:
     """Write the buffer, and sync it if the policy asks for that. See AofMachine.flush()."""
     _carry_out(server, server.aof.flush(server.monotonic_ms, at_once))
+
+
+def flush_beside(server: Server) -> None:
+    """See AofMachine.flush_beside(). Also call this while the sync runs, until it has ended."""
+    if server.aof.is_sync_overdue(server.monotonic_ms):
+        server.drivers.aof.finish_sync()
+    _carry_out(server, server.aof.flush_beside())
 
 
 def store(server: Server, on_disk: bool) -> bool:

@@ -181,7 +181,7 @@ def _run(server: Server, wait: IndexWait, command: Command, refused: bytes | Non
         client.reply.truncate(size)
         client.reply.error(b"ERR internal error, see the log of the server")
         server.close_client(client, CLOSE_AFTER_REPLY)
-    finish_command(server, client, client.database.index, b"")
+    finish_command(server, client, client.database.index, b"", None)
     server.call_depth -= 1
     server.caller = None
 

@@ -321,7 +321,7 @@ def _abort_handover(server: Server) -> None:
 
 def _sync_each_burst(server: Server, is_on: bool) -> None:
     server.local_member.sync_each_burst(is_on)
-    server.synchronous.data_stored(aof.store(server, is_on))
+    server.synchronous.data_stored(is_on and aof.store(server, True))
 
 
 def _forget_ledger(server: Server) -> None:

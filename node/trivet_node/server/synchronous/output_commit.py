@@ -3,7 +3,9 @@
     serve() suspend()             whom this primary waits for, or that it does not serve
     step_down() switch_off()      the node becomes a replica; the mode ends
     end_burst()                   store, acknowledge, ask for leases, release output
+    syncs_beside()                whether the node works on while its disk syncs
     sort_output() let_pass()      which output of a client waits
+    note_read()                   a read of keys without unconfirmed writes waits only for the leases
 
 Three messages on the replication link carry the protocol. None counts for the offset, and servers that do not know
 the first two read them as plain acknowledgements.
@@ -22,12 +24,15 @@ from trivet_node.clients.client import (
     CLOSE_NOW,
     CLOSING,
     GATED,
+    MONITOR,
     PRIMARY,
     REPLICA,
     SENTINEL,
     SUBSCRIBED,
     Client,
 )
+from trivet_node.command import Command
+from trivet_node.persistence.aof import ALWAYS
 from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.replicas import ONLINE, Replica
 from trivet_node.server.connections import pause
@@ -99,6 +104,7 @@ def step_down(server: Server) -> None:
 def switch_off(server: Server) -> None:
     """Release all output, and hold no more."""
     if server.held_replies.is_on:
+        aof.store(server, server.local_member.syncs_each_burst)
         for client in server.held_replies.switch_off():
             server.mark_pending(client)
         bookmarks.end_mode(server)
@@ -118,6 +124,40 @@ def let_pass(client: Client, begin: i64) -> None:
     if client.dataless_bytes == begin:
         client.dataless_bytes = len(client.reply)
         client.flags |= GATED
+    _settle(client, begin)
+
+
+def note_read(server: Server, client: Client, command: Command, arguments: list[bytes], begin: i64) -> None:
+    """Call this after a command that reads only the keys that it names. Its output begins at byte `begin`.
+
+    The read itself may have deleted an expired key. Subscribers and monitors can hear of other keys meanwhile.
+    """
+    if command.accepts(arguments) and client.flags & (SUBSCRIBED | MONITOR) == 0:
+        keys = command.quick_keys(arguments)
+        if keys is not None and not server.held_replies.recent.may_have_changed(keys):
+            _settle(client, begin)
+
+
+def _settle(client: Client, begin: i64) -> None:
+    """Record that the client's output from byte `begin` on shows no unconfirmed write."""
+    position = client.reply.position()
+    if begin == 0 or client.settled_position == position - len(client.reply) + begin:
+        client.settled_position = position
+
+
+def syncs_beside(server: Server) -> bool:
+    """Return whether the replies to the unsynced writes can wait for a later offset of the sync, while the node works.
+
+    Then this node's sync overlaps with those of the members. In all unusual states, the node waits for its disk.
+    """
+    file, offset = server.aof, server.replication.history.offset
+    return (
+        server.held_replies.is_serving
+        and (server.local_member.syncs_each_burst or server.config.appendfsync == ALWAYS)
+        and server.call_depth == 0
+        and not file.refusal()
+        and 0 <= file.synced_offset(offset) < offset
+    )
 
 
 def end_burst(server: Server) -> None:
@@ -127,7 +167,7 @@ def end_burst(server: Server) -> None:
         _acknowledge(server, server.role.link)
     if not held.is_on:
         return
-    _advance(server)
+    _advance(server, server.aof.is_syncing and syncs_beside(server))
     asked_ms = held.acknowledgements.take_lease_request(held.now_ms)
     if asked_ms >= 0:
         _request_leases(server, asked_ms)
@@ -144,6 +184,8 @@ def sort_output(server: Server, client: Client) -> None:
     reply = client.reply
     size: i64 = len(reply)
     is_unsafe = held.must_hold and size != client.dataless_bytes
+    if is_unsafe and held.may_read and client.dataless_bytes >= 0 and client.settled_position == reply.position():
+        is_unsafe = False
     client.dataless_bytes = 0
     if size == 0 and not is_unsafe:
         return
@@ -207,18 +249,22 @@ def _switch_on(server: Server) -> None:
         server.held_replies.switch_on(server.replication.history.offset, server.stopwatch.clock.monotonic_ms())
 
 
-def _advance(server: Server) -> None:
+def _advance(server: Server, is_sync_beside: bool) -> None:
     has_unstreamed_effects = server.call_depth != 0 and server.propagation.has_effects()
-    is_stored = aof.store(server, server.local_member.syncs_each_burst)
     offset, unsaved = server.replication.history.offset, server.aof.unsaved
+    if is_sync_beside:
+        stored_offset = server.aof.synced_offset(offset)
+    else:
+        stored_offset = offset if aof.store(server, server.local_member.syncs_each_burst) else -1
     if unsaved.safe_offset >= 0 and not server.aof.has_gap():
         # Output shows nothing that was written after that offset.
-        offset, is_stored = unsaved.safe_offset, True
-    elif is_stored:
-        unsaved.stored_offset = offset
-    is_stored = is_stored and slot_ledger.update(server)
+        offset = stored_offset = unsaved.safe_offset
+    elif stored_offset >= 0:
+        unsaved.stored_offset = stored_offset
+    if stored_offset >= 0 and not slot_ledger.update(server):
+        stored_offset = -1
     now_ms = server.stopwatch.clock.monotonic_ms()
-    for client in server.held_replies.advance(offset, is_stored, has_unstreamed_effects, now_ms):
+    for client in server.held_replies.advance(offset, stored_offset, has_unstreamed_effects, now_ms):
         server.mark_pending(client)
 
 
@@ -226,7 +272,7 @@ def _settle_output(server: Server) -> None:
     """Decide about the output of the commands so far, before the state changes. That of a running one stays."""
     held = server.held_replies
     if held.is_on:
-        _advance(server)
+        _advance(server, False)
     for client in server.clients.values():
         if (len(client.reply) == 0 and client.dataless_bytes == 0) or client.flags & _NEVER_HELD != 0:
             continue

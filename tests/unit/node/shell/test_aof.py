@@ -34,17 +34,13 @@ async def server(tmp_path, monkeypatch, nursery):
 
 @pytest.mark.linux("fdatasync()")
 async def test_a_sync_fails_if_the_thread_has_received_the_error(server, monkeypatch):
-    token, results = trio.lowlevel.current_trio_token(), []
-
     def fail_in_the_thread(_fd):
         if threading.current_thread() != threading.main_thread():
-            token.run_sync_soon(lambda: results.append(aof.write_durably(server)))
             raise OSError(5, "Input/output error")
 
     monkeypatch.setattr(os, "fdatasync", fail_in_the_thread)
     server.drivers.aof.start_sync()
-    await until(lambda: results)
-    assert results[0] == "Input/output error"
+    assert aof.write_durably(server) == "Input/output error"
 
 
 async def test_a_thread_frees_the_files_that_a_rewrite_replaces(server, tmp_path, monkeypatch):

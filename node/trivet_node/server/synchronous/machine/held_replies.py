@@ -3,6 +3,7 @@
 Output has the replication offset and the time of the burst that made it. The rules:
 
     stored      Output leaves when this node and all members have that offset in their append-only files.
+    read        A read of keys whose writes are all stored in this way needs only the leases: see recent_writes.py.
     lease       Output leaves when all members have granted a lease that ends after that time. So no other primary had
                 served when the output was made.
     order       The output of one client leaves in order. A command without a reply counts as output of no bytes.
@@ -19,6 +20,7 @@ from mypy_extensions import i64
 
 from trivet_node.changes import Changes
 from trivet_node.clients.client import GATED, Client
+from trivet_node.replication.recent_writes import RecentWrites
 from trivet_node.server.synchronous.machine.acknowledgements import Acknowledgements
 
 # With more held output or unacknowledged stream than this, the node reads no requests of clients that wait already.
@@ -62,12 +64,14 @@ class _Batch:
 
 @final
 class HeldReplies:
-    def __init__(self, changes: Changes) -> None:
+    def __init__(self, changes: Changes, recent: RecentWrites) -> None:
         self.acknowledgements: Acknowledgements = Acknowledgements()
+        self.recent: RecentWrites = recent
         self.is_on: bool = False
         self.is_serving: bool = False
-        # Whether the output of this burst must wait.
+        # Whether the output of this burst must wait, and whether that is so only if it can show an unconfirmed write.
         self.must_hold: bool = False
+        self.may_read: bool = False
         # Whether output has waited for longer than the timeout, and the members are still behind.
         self.is_stalled: bool = False
         # Why a suspended node refuses commands; empty if they wait.
@@ -108,6 +112,7 @@ class HeldReplies:
         if not self.is_serving:
             self.is_serving = True
             self.acknowledgements.end_leases()
+            self.recent.restart()
             self._changes.report()
         self.acknowledgements.wait_for(awaited, now_ms)
         self._timeout_ms = timeout_ms
@@ -117,7 +122,7 @@ class HeldReplies:
         return self.is_serving and self.now_ms < self.acknowledgements.lease_end_ms()
 
     def suspend(self, reason: str) -> None:
-        self.is_serving = False
+        self.is_serving = self.may_read = False
         self.must_hold = True
         self.reason = reason
         self._newest = None
@@ -132,20 +137,21 @@ class HeldReplies:
         self._publications = []
         self.is_on = False
         self.is_serving = False
-        self.must_hold = False
+        self.must_hold = self.may_read = False
         self.is_stalled = False
+        self.recent.switch_off()
         self.acknowledgements.clear()
         self._changes.report()
         return clients
 
-    def advance(self, offset: int, is_stored: bool, has_unstreamed_effects: bool, now_ms: int) -> list[Client]:
+    def advance(self, offset: int, own_offset: int, has_unstreamed_effects: bool, now_ms: int) -> list[Client]:
         """End a burst at `offset`, and release what may leave. Return the clients that have output now.
 
-        `is_stored`: this node's files are complete. `has_unstreamed_effects`: a command that still runs has changed
-        data, and its effects will be the next bytes of the stream. The caller reads `now_ms` after the commands.
+        This node's files have `own_offset`; -1 after an error. `has_unstreamed_effects`: a command that still runs has
+        changed data, and its effects will be the next bytes of the stream. The caller reads `now_ms` afterwards.
         """
         self._set_time(now_ms)
-        self._own_offset = offset if is_stored else -1
+        own_offset_before, self._own_offset = self._own_offset, own_offset
         self._offset = offset + 1 if has_unstreamed_effects else offset
         self._has_unstreamed_effects = has_unstreamed_effects
         self._newest = None
@@ -161,10 +167,15 @@ class HeldReplies:
             batch = self._batches[0]
             if batch.offset > stored or batch.made_ms >= lease_end_ms or not (self.is_serving or batch.was_serving):
                 break
-            if now_ms - batch.made_ms >= _LONG_WAIT_MS:
+            if now_ms - batch.made_ms >= _LONG_WAIT_MS and batch.offset <= own_offset_before:
                 self._blame_latest_member()
             self._release_oldest(clients)
         self.must_hold = not self.is_serving or self._offset > stored or now_ms >= lease_end_ms
+        self.may_read = own_offset >= 0 and self.has_leases()
+        if self.recent.has_unconfirmed and self.is_serving:
+            if not has_unstreamed_effects:
+                self.recent.end_burst(offset)
+            self.recent.confirm(stored)
         return clients
 
     def hold(self, client: Client, chunk: bytes) -> None:

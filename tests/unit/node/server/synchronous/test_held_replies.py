@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.node import TestNode
 from trivet_node.changes import Changes
+from trivet_node.replication.recent_writes import RecentWrites
 from trivet_node.replication.replicas import Replica
 from trivet_node.server.synchronous.machine.held_replies import HELD_MAX_BYTES, HeldReplies
 
@@ -17,7 +18,7 @@ class Primary:
     def __init__(self):
         self.node = TestNode()
         self.client = self.node.connect().client
-        self.held = HeldReplies(Changes())
+        self.held = HeldReplies(Changes(), RecentWrites())
         self.acknowledgements = self.held.acknowledgements
         self.now_ms, self.offset = 1000, 10
         self.held.switch_on(self.offset, self.now_ms)
@@ -34,7 +35,7 @@ class Primary:
         self.held.serve(["b"], TIMEOUT_MS, self.now_ms)
 
     def end_burst(self, is_stored=True, is_script_running=False):
-        self.held.advance(self.offset, is_stored, is_script_running, self.now_ms)
+        self.held.advance(self.offset, self.offset if is_stored else -1, is_script_running, self.now_ms)
         self.held.check_invariants()
 
     def wait(self, duration_ms, **burst):

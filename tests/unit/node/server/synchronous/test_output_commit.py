@@ -43,6 +43,10 @@ class Pair:
                 node.server.stopwatch.clock.time_us += step_ms * 1000
             output.prepare(self.server)
 
+    def end_sync(self):
+        assert self.server.aof.is_syncing
+        aof.sync_ended(self.server, "")
+
     def send(self, lines, client=None):
         client = client or self.primary.connect().client
         self.primary.engine.feed(client, lines if isinstance(lines, bytes) else lines.encode() + b"\r\n")
@@ -167,10 +171,121 @@ def test_the_only_copy_is_on_disk_before_replies_leave(pair):
     assert pair.read(client) == []
     pair.server.local_member.sync_each_burst(True)
     output_commit.serve(pair.server, [], TIMEOUT_MS)
-    assert pair.read(client) == [b"OK"]
-    assert b"first" in pair.primary.host.aof_synced
-    assert pair.read(pair.send("SET second 2", client)) == [b"OK"]
-    assert b"second" in pair.primary.host.aof_synced
+    for value in (b"first", b"second"):
+        assert pair.read(client) == []
+        assert value in pair.primary.host.aof_files[-1]
+        pair.end_sync()
+        assert pair.read(client) == [b"OK"]
+        pair.send("SET second 2", client)
+
+
+@pytest.fixture
+def durable(pair):
+    """The primary has `appendfsync always`, and the keys a, b and h, which are confirmed."""
+    pair.ask("MSET a 1 b 2\nHSET h f 1\nCONFIG SET appendfsync always")
+    while pair.server.aof.is_syncing:
+        pair.end_sync()
+        pair.exchange()
+    pair.exchange()
+    return pair
+
+
+def test_the_member_stores_a_write_while_the_primary_syncs_it(durable):
+    client = durable.send("SET a 3")
+    durable.exchange()
+    assert b"$1\r\n3" in durable.replica.host.aof_files[-1]
+    assert (durable.read(client), durable.ask("GET a"), durable.ask("GET b")) == ([], [], [b"2"])
+    durable.end_sync()
+    assert durable.read(client) == [b"OK"]
+
+
+def test_the_writes_during_a_sync_share_the_next_one(durable):
+    first, *others = clients = [durable.primary.connect().client for _ in range(3)]
+    for client in clients:
+        durable.read(durable.send("INCR n", client))
+    durable.exchange()
+    assert durable.primary.host.aof_files[-1].count(b"INCR") == 1
+    durable.end_sync()
+    assert [durable.read(client) for client in (first, *others)] == [[1], [], []]
+    durable.end_sync()
+    assert [durable.read(client) for client in others] == [[2], [3]]
+
+
+def test_a_write_only_for_the_file_waits_for_its_own_sync(durable):
+    script = "redis.set_repl(redis.REPL_AOF) return redis.call('incr', 'a')"
+    clients = [durable.primary.connect().client for _ in range(3)]
+    for client, request in zip(clients, ("INCR n", encode_request(["EVAL", script, 0]), "INCR n"), strict=True):
+        durable.read(durable.send(request, client))
+    durable.exchange()
+    durable.end_sync()
+    assert [durable.read(client) for client in clients] == [[1], [], []]
+
+
+def test_the_end_of_the_mode_releases_no_write_that_the_disk_lacks(durable):
+    client = durable.send("SET a 3")
+    assert durable.read(client) == []
+    output_commit.switch_off(durable.server)
+    assert b"$1\r\n3" in durable.primary.host.aof_synced
+    assert durable.read(client) == [b"OK"]
+
+
+def test_the_slow_disk_of_the_primary_is_not_blamed_on_the_member(durable):
+    for _ in range(100):
+        durable.send("INCR n")
+        durable.exchange()
+        durable.wait(50)
+        durable.exchange()
+        durable.end_sync()
+        durable.exchange()
+    assert not durable.held.acknowledgements.is_slow("b", durable.held.now_ms)
+
+
+@pytest.mark.parametrize(
+    "write", ["SET k 1", "MULTI\nINCR k\nINCR j\nEXEC", "SET k 1 EX 9", "EVAL 'redis.call([[incr]], [[k]])' 0"]
+)
+@pytest.mark.parametrize("lines", ["GET b", "MGET a b\nPING\nHGETALL h", "PING\nEXISTS nothing"])
+def test_reads_of_other_keys_do_not_wait(durable, write, lines):
+    assert durable.ask(f"{write}\nPUBLISH c m") == []
+    assert len(durable.ask(lines)) == len(lines.splitlines())
+
+
+@pytest.mark.parametrize(
+    ("write", "lines"),
+    [
+        *[
+            (write, "GET b")
+            for write in ("DEL b", "RENAME a b", "FLUSHALL", "SWAPDB 0 1", "MOVE b 1", "SORT l STORE b")
+        ],
+        *[("DEL b", lines) for lines in ("MGET a b", "GET b\nGET a", "KEYS *", "RANDOMKEY", "SORT_RO l GET *")],
+        ("DEL b", "EVAL_RO 'return redis.call([[get]], [[b]])' 1 a"),
+        ("EVAL 'redis.call([[del]], [[b]])' 1 a", "GET b"),
+        ("", "SET k 1\nGET b"),
+        ("", "CLIENT REPLY SKIP\nSET k 1\nGET b"),
+    ],
+)
+def test_a_read_waits_if_it_can_show_an_unconfirmed_write(durable, write, lines):
+    durable.ask(write)
+    client = durable.send(lines)
+    assert durable.read(client) == []
+    durable.exchange()
+    durable.end_sync()
+    assert durable.read(client) != []
+
+
+def test_a_read_of_other_keys_waits_without_a_lease(durable):
+    durable.ask("SET k 1")
+    durable.end_sync()
+    durable.wait(LEASE_MS + 50)
+    assert durable.ask("GET b") == []
+
+
+def test_reads_wait_until_the_members_have_what_the_node_had_before_it_served(durable):
+    durable.ask("SET a 3")
+    durable.end_sync()
+    output_commit.serve(durable.server, [], TIMEOUT_MS)
+    output_commit.suspend(durable.server, "")
+    output_commit.serve(durable.server, ["b"], TIMEOUT_MS)
+    assert durable.held.recent.may_have_changed([b"a"])
 
 
 def test_after_the_timeout_clients_are_closed_and_commands_refused(pair):

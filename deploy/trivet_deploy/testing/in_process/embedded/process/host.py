@@ -1,9 +1,8 @@
 """The host of an embedded server."""
 
 import os
-from collections.abc import Callable
 from random import Random
-from typing import Final, TypeVar
+from typing import Final
 
 import psutil
 
@@ -16,8 +15,6 @@ from trivet_deploy.testing.in_process.machines import GroupMachine, GroupNode
 from trivet_node.persistence.crc64 import slow_checksums_notice
 from trivet_wire import fallbacks
 from trivet_wire.host.sockets import Poller
-
-T = TypeVar("T")
 
 # For so long a command or a job keeps the thread from the other servers.
 _SLICE_US: Final = 5000
@@ -73,9 +70,8 @@ class EmbeddedHost(GroupHost):
         self._job_since_us = now_us
         return True
 
-    async def wait_for_disk(self, work: Callable[[], T]) -> T:
-        await self._tasks.sleep(0, is_shielded=True)
-        return work()
+    def _disk_work_s(self) -> float:
+        return self._wait_for_sync_s(self._owner.storage.sync_ms)
 
     def _take_turn(self) -> None:
         node = self._node

@@ -1,0 +1,149 @@
+"""A primary works on while its disk and its members store a write, and shows that write to nobody until they have."""
+
+import attrs
+import pytest
+
+from tests.simulation.mends import returning
+from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, Stage, leads
+from trivet_deploy.histories.operations import Kind, Operation
+from trivet_deploy.internal.selftest.load.history import check_register
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_node.command import Command
+from trivet_node.replication.recent_writes import RecentWrites
+from trivet_node.server.synchronous.machine.held_replies import HeldReplies
+from trivet_wire.connection import ErrorReply
+
+pytestmark = pytest.mark.long
+
+DURABLE = Deployment(appendfsync="always")
+TTL_MS = 60_000
+
+
+@attrs.frozen
+class Case:
+    """`removal` takes the hash `k` away on the primary; None if it expires. `read` shows whether it has its value."""
+
+    removal: tuple | None
+    read: tuple = ("HGET", "k", "f")
+
+
+CASES = {
+    "deleted": Case(("DEL", "k")),
+    "renamed": Case(("RENAME", "k", "elsewhere")),
+    "flushed": Case(("FLUSHDB",)),
+    "expired": Case(None),
+    "evicted": Case(("CONFIG", "SET", "maxmemory-policy", "volatile-ttl", "maxmemory", 1)),
+    "deleted by a script": Case(("EVAL", "redis.call('DEL', 'k')", 1, "other")),
+    "read by a script": Case(("DEL", "k"), ("EVAL_RO", "return redis.call('HGET', 'k', 'f')", 1, "other")),
+    "found by a search": Case(("DEL", "k"), ("FT.SEARCH", "index", "value")),
+}
+
+
+def show_a_removal_that_the_replica_lacks(stage, case):
+    """Return the history of the key, in which the primary and then its successor read it."""
+    world, primary, history = stage.system.world, stage.primary, []
+
+    def record(kind, node, request, argument=None):
+        operation = Operation("client", kind, "k", 0, argument, world.now_ms)
+        history.append(operation)
+        activity = stage.ask(node, *request)
+        stage.run(REPLY_MS)
+        if activity.is_done and not isinstance(activity.value, ErrorReply):
+            operation.ended_s = world.now_ms - 1
+            operation.result = "value" if "value" in repr(activity.value) else None
+
+    stage.call(primary, "FT.CREATE", "index", "PREFIX", 1, "k", "SCHEMA", "f", "TEXT")
+    record(Kind.REGISTER_WRITE, primary, ("HSET", "k", "f", "value"), "value")
+    stage.call(primary, "PEXPIRE", "k", TTL_MS)
+    stage.call(primary, "SET", "other", "kept")
+    stage.isolate(primary)
+    # The read itself can be the first command that finds the key expired, or the memory full.
+    stage.append(primary)
+    history.append(Operation("remover", Kind.REGISTER_WRITE, "k", 0, None, world.now_ms))
+    if case.removal is None:
+        primary.clock.offset_ms += TTL_MS
+    else:
+        stage.ask(primary, *case.removal)
+    stage.run(REPLY_MS)
+    record(Kind.REGISTER_READ, primary, case.read)
+    if case.removal != ("FLUSHDB",):
+        assert stage.call(primary, "GET", "other", limit_ms=REPLY_MS) == b"kept"
+    primary.kill()
+    stage.promote(stage.replica)
+    record(Kind.REGISTER_READ, stage.replica, case.read)
+    assert history[-1].result == "value"
+    return history
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_a_read_shows_no_removal_that_a_failover_takes_back(simulate, name):
+    check_register(show_a_removal_that_the_replica_lacks(Stage(simulate(DURABLE)), CASES[name]))
+
+
+@pytest.mark.interpreted
+@pytest.mark.parametrize("name", CASES)
+def test_the_check_fails_if_such_a_read_does_not_wait(simulate, monkeypatch, name):
+    stage, case = Stage(simulate(DURABLE)), CASES[name]
+    command = stage.primary.server.command_table[case.read[0].lower().encode()]
+    if command.reads_named_keys:
+        monkeypatch.setattr(RecentWrites, "may_have_changed", returning(False))
+    else:
+        command.reads_named_keys = True
+        quick_keys = Command.quick_keys
+        monkeypatch.setattr(Command, "quick_keys", lambda *arguments: quick_keys(*arguments) or [b"index"])
+    history = show_a_removal_that_the_replica_lacks(stage, case)
+    with pytest.raises(AssertionError, match="not linearizable"):
+        check_register(history)
+
+
+def test_a_write_waits_for_both_disks_at_once_and_a_read_for_none(simulate):
+    stage = Stage(simulate(DURABLE))
+    stage.primary.storage.sync_ms = stage.replica.storage.sync_ms = 3 * REPLY_MS
+    write = stage.append(stage.primary)
+    assert stage.call(stage.primary, "EXISTS", "other", limit_ms=REPLY_MS) == 0
+    assert not write.succeeded
+    stage.run(3 * REPLY_MS)
+    assert write.succeeded
+
+
+def lose_power_while_only_the_replica_has_synced(stage):
+    stage.primary.storage.sync_ms = 3 * REPLY_MS
+    stage.append(stage.primary)
+    stage.read(stage.primary)
+    stage.primary.lose_power(loses_all_unsynced=True)
+    stage.primary.storage.sync_ms = 0
+
+
+@pytest.mark.parametrize("replica_returns", [True, False])
+def test_a_power_failure_of_the_primary_during_its_sync_loses_nothing(simulate, replica_returns):
+    stage = Stage(simulate(DURABLE))
+    lose_power_while_only_the_replica_has_synced(stage)
+    if not replica_returns:
+        stage.replica.kill()
+    stage.primary.start()
+    stage.run(REACTION_MS)
+    stage.read(stage.primary)
+    stage.check()
+
+
+@pytest.mark.interpreted
+def test_the_checks_fail_if_replies_do_not_wait_for_the_sync_of_the_primary(simulate, monkeypatch):
+    stage = Stage(simulate(DURABLE))
+    advance = HeldReplies.advance
+    monkeypatch.setattr(HeldReplies, "advance", lambda held, offset, _, *rest: advance(held, offset, offset, *rest))
+    lose_power_while_only_the_replica_has_synced(stage)
+    stage.replica.kill()
+    stage.primary.start()
+    stage.run(REACTION_MS)
+    stage.read(stage.primary)
+    with pytest.raises(AssertionError, match="lost write"):
+        stage.check()
+
+
+def test_a_primary_whose_disk_hangs_is_replaced(simulate):
+    stage = Stage(simulate(DURABLE))
+    stage.primary.storage.sync_ms = 3 * REACTION_MS
+    stage.append(stage.primary)
+    stage.primary.storage.sync_ms = 0
+    assert stage.system.world.run_until(lambda: leads(stage.replica), REACTION_MS)
+    stage.check()

@@ -1,0 +1,39 @@
+"""The DiskThread of a real process. A pipe tells the poller that the work has ended."""
+
+import os
+import threading
+from collections.abc import Callable
+from queue import SimpleQueue
+
+
+class SystemDiskThread:
+    def __init__(self) -> None:
+        self._ended, self._ending = os.pipe()
+        self._work: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
+        self._error: Exception | None = None
+        threading.Thread(target=self._run, name="disk", daemon=True).start()
+
+    def fileno(self) -> int:
+        return self._ended
+
+    def start(self, work: Callable[[], None]) -> None:
+        self._work.put(work)
+
+    def finish(self) -> None:
+        os.read(self._ended, 1)
+        error, self._error = self._error, None
+        if error is not None:
+            raise error
+
+    def close(self) -> None:
+        self._work.put(None)
+
+    def _run(self) -> None:
+        for work in iter(self._work.get, None):
+            try:
+                work()
+            except Exception as error:
+                self._error = error
+            os.write(self._ending, b"\0")
+        os.close(self._ending)
+        os.close(self._ended)
