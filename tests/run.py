@@ -332,6 +332,8 @@ def benchmarks(run: Run) -> None:
     run.step("delays", *bench, "--delays", "--rounds=1", *peers)
     run.step("work on all data", *bench, "--all-data", *(peer for peer in peers if "valkey" in peer))
     run.step("synchronous replication", *bench, "--sync", "--rounds=3")
+    run.step("durable writes", *bench, "--durable", *peers)
+    run.step("failovers", *bench, "--failovers", *([peer for peer in peers if "valkey" in peer] or peers))
     run.step("receipts", *bench, "--receipts")
     run.step("the history of the append-only file", *bench, "--history", "--quick", "--rounds=45")
     run.step("the proxy", *bench, "--proxy", "--quick")

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from trivet_deploy.internal.bench import outages as client_outages
 from trivet_deploy.internal.bench.cases import held_out_cases, leading_cases
+from trivet_deploy.internal.bench.failovers import gap_cells
 from trivet_deploy.internal.bench.libraries.loads import LIBRARIES
 from trivet_deploy.internal.bench.replication import SYNC
 
@@ -126,6 +127,28 @@ def synchronous(results: Results) -> str:
     return table(("case", "requests a second", "ratio", "compared with"), rows)
 
 
+def durable(results: Results) -> str:
+    result = results.newest(lambda result: "durable" in result)
+    peers = _peers(result)
+    rows = (
+        (
+            _label(row["case"]),
+            *(f"{round(row[name], -1):,.0f}" for name in ("node_requests_per_s", "redis_requests_per_s")),
+            _ratio(row),
+            peers[row["peer"]],
+        )
+        for row in result["durable"]
+    )
+    return table(("requests a second", "Trivet", "peer", "ratio", "fastest peer"), rows)
+
+
+def failovers(results: Results) -> str:
+    result = results.newest(lambda result: "gaps_s" in result)
+    peers = _peers(result)
+    headings, *rows = gap_cells({peers.get(client, client): row for client, row in result["gaps_s"].items()})
+    return table(headings, rows)
+
+
 def delays(results: Results) -> str:
     result = results.newest(lambda result: "delays" in result)
     servers = {"node": "Trivet", **_peers(result)}
@@ -233,7 +256,7 @@ def documents(results: Results) -> str:
 
 def main(folder: Path) -> None:
     results, text = Results(folder), PAGE.read_text()
-    of_nodes = (leading, libraries, documents, memory, all_data, delays, synchronous, large)
+    of_nodes = (leading, libraries, documents, memory, all_data, delays, synchronous, durable, failovers, large)
     for make in (*of_nodes, clients, classes, outages, embedded):
         try:
             rows = make(results)

@@ -31,6 +31,7 @@ from trivet_deploy.internal.bench.delays import WORKS, Work, measure_delays
 from trivet_deploy.internal.bench.documents import QUICK_SIZES, SIZES, bench_documents
 from trivet_deploy.internal.bench.embedded import bench_embedded
 from trivet_deploy.internal.bench.errors import BenchError
+from trivet_deploy.internal.bench.failovers import bench_failovers
 from trivet_deploy.internal.bench.growth.peaks import FULL, QUICK, bench_peaks
 from trivet_deploy.internal.bench.growth.run import all_parts, measure_parts
 from trivet_deploy.internal.bench.growth.silence import MEMBERS, QUICK_MEMBERS, bench_silence
@@ -50,7 +51,15 @@ from trivet_deploy.internal.bench.memory import (
 )
 from trivet_deploy.internal.bench.proxy import bench_proxy
 from trivet_deploy.internal.bench.receipts import bench_receipts
-from trivet_deploy.internal.bench.replication import ASYNC, SYNC, default_cases, measure_replication, replication_cases
+from trivet_deploy.internal.bench.replication import (
+    ASYNC,
+    SYNC,
+    default_cases,
+    durable_cases,
+    measure_durable,
+    measure_replication,
+    replication_cases,
+)
 from trivet_deploy.internal.bench.sandbox import bench_sandbox
 from trivet_deploy.internal.bench.servers import (
     Server,
@@ -101,6 +110,12 @@ class _Program:
     "--all-data", "of_all_data", is_flag=True, help="Compare saves and loads, and time the tools on all data."
 )
 @click.option("--sync", is_flag=True, help="Compare synchronous replication with asynchronous, and with WAIT on peers.")
+@click.option(
+    "--durable", is_flag=True, help="Compare durable writes while each fsync takes 2 ms longer. Needs strace."
+)
+@click.option(
+    "--failovers", is_flag=True, help="Compare how long crashes and planned stops delay writes, also in etcd."
+)
 @click.option("--receipts", is_flag=True, help="Measure the speed of sessions, and the memory of abandoned ones.")
 @click.option("--history", is_flag=True, help="Compare writes with and without the history of the append-only file.")
 @click.option("--clients", is_flag=True, help="Compare trivet_client with other libraries: CPU time, and outages.")
@@ -161,6 +176,8 @@ def bench(
     peaks: bool = False,
     delays: bool = False,
     of_all_data: bool = False,
+    durable: bool = False,
+    failovers: bool = False,
     receipts: bool = False,
     history: bool = False,
     large: bool = False,
@@ -205,6 +222,8 @@ def bench(
                 _bench_delays: delays,
                 _bench_all_data: of_all_data,
                 _bench_replication: sync,
+                _bench_durable: durable,
+                _bench_failovers: failovers,
                 _bench_receipts: receipts,
                 _bench_history: history,
                 _bench_hit_rates: hit_rates,
@@ -279,6 +298,22 @@ def _bench_replication(options: Options, programs: list[_Program], console: Cons
     summaries = summarize(samples, SYNC, ASYNC, *peers)
     console.print(speed_table(summaries, f"synchronous replication: {_title(programs)}, {options.rounds} rounds"))
     return {"summary": [attrs.asdict(row) for row in summaries], "samples": [attrs.asdict(each) for each in samples]}
+
+
+def _bench_durable(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    cases = [case for case in durable_cases(_QUICK_SCALE if options.quick else 1.0) if options.only in case.name]
+    _require(cases, options.only)
+    peers = {program.name: program.command for program in programs[1:]}
+    with console.status("durable writes"):
+        samples = measure_durable(cases, options.python, peers, options.rounds)
+    summaries = summarize(samples, SYNC, *peers)
+    console.print(speed_table(summaries, f"durable writes: {_title(programs)}, {options.rounds} rounds"))
+    return {"durable": [attrs.asdict(row) for row in summaries]}
+
+
+def _bench_failovers(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    peers = {program.name: program.command[0] for program in programs[1:]}
+    return bench_failovers(peers, 1 if options.quick else options.rounds, options.only, console)
 
 
 def _bench_receipts(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:

@@ -9,7 +9,8 @@ import shutil
 import socket
 import subprocess
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from statistics import quantiles
 from typing import Final
 
@@ -160,13 +161,29 @@ def measure(case: Case, server: Server, round_number: int) -> Measurement:
     )
 
 
-def _redis_benchmark(case: Case, server: Server) -> Rates:
+@contextmanager
+def background_load(case: Case, server: Server) -> Iterator[None]:
+    """Repeat the requests of `case` until the `with` block ends. Raises BenchError if they have stopped earlier."""
+    with subprocess.Popen(_benchmark_command(case, server, "-l"), stdout=subprocess.DEVNULL) as process:
+        try:
+            yield
+            if process.poll() is not None:
+                raise BenchError(f"{case.name} on {server.name} has ended with status {process.returncode}")
+        finally:
+            process.kill()
+
+
+def _benchmark_command(case: Case, server: Server, *options: str) -> list[str]:
     program = shutil.which("redis-benchmark")
     if program is None:
         raise BenchError("redis-benchmark is not installed: Debian has it in redis-tools")
     arguments = [program, "-h", "127.0.0.1", *server.benchmark_options, "--csv", "-c", str(case.clients)]
-    arguments += ["--dbnum", str(case.database)]
-    arguments += ["-P", str(case.pipeline), "-n", str(case.requests), "-r", str(case.range), *case.words]
+    arguments += ["--dbnum", str(case.database), *options]
+    return [*arguments, "-P", str(case.pipeline), "-n", str(case.requests), "-r", str(case.range), *case.words]
+
+
+def _redis_benchmark(case: Case, server: Server) -> Rates:
+    arguments = _benchmark_command(case, server)
     try:
         done = subprocess.run(arguments, capture_output=True, text=True, timeout=_RUN_TIMEOUT_S, check=False)
     except subprocess.TimeoutExpired as error:

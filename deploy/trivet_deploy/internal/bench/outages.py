@@ -27,7 +27,8 @@ from rich.table import Table
 from trivet_client import Address, ClusterClient, sync
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.internal.bench.errors import BenchError
-from trivet_deploy.model.settings import Shape
+from trivet_deploy.model.info import SYNC
+from trivet_deploy.model.settings import APPENDFSYNC, Shape
 from trivet_deploy.testing.cluster import LocalCluster
 from trivet_wire.process.portable import raise_open_files_limit
 
@@ -133,12 +134,12 @@ def bench_outages(peers: Sequence[str], only: str, quick: bool, console: Console
     try:
         for server, fault in itertools.product(("trivet", *installed), FAULTS):
             if only in f"outages {os.path.basename(server)} {fault}":
-                with console.status(fault), _default_cluster(server) as cluster:
+                with console.status(fault), default_cluster(server) as cluster:
                     rows = measure_outage(cluster, fault, libraries, calm_s)
                 figures.setdefault("outages", []).extend(rows)
                 console.print(_table(rows))
         if only in "outages waiting calls":
-            with _default_cluster("trivet", replicas=0) as cluster:
+            with default_cluster("trivet", replicas=0) as cluster:
                 figures["waiting_cpu_share"] = share = asyncio.run(_waiting_cpu_share(cluster, calm_s))
             console.print(f"{_WAITING_CALLS:,} calls that wait for a dead primary use {share:.1%} of a processor.")
     except LocalServerError as error:
@@ -165,9 +166,12 @@ def cells(row: Mapping[str, Any]) -> tuple[str, ...]:
     )
 
 
-def _default_cluster(server: str, replicas: int = 1) -> LocalCluster:
+def default_cluster(server: str, replicas: int = 1, is_sync: bool = False) -> LocalCluster:
     shape = Shape() if server == "trivet" else Shape(sentinels=0, down_after_ms=_DEFAULT_NODE_TIMEOUT_MS)
-    cluster = LocalCluster(len(_TAGS), replicas, shape.sentinels, shape.down_after_ms, server=server)
+    settings = {"appendfsync": APPENDFSYNC[SYNC]} if is_sync else None
+    cluster = LocalCluster(
+        len(_TAGS), replicas, shape.sentinels, shape.down_after_ms, settings=settings, server=server, sync=is_sync
+    )
     cluster.uses_links = False
     return cluster
 
@@ -178,9 +182,9 @@ def measure_outage(
     """Return a row for each library. The load also runs for `calm_s` before and after the fault."""
     address = Address(cluster.nodes[0].host, cluster.nodes[0].port)
     with ExitStack() as stack:
-        pipes = {name: stack.enter_context(_started(name, connect, address)) for name, connect in libraries.items()}
+        pipes = {name: stack.enter_context(started(_run_load, name, each, address)) for name, each in libraries.items()}
         for pipe in pipes.values():
-            _receive(pipe)
+            receive(pipe)
         calm_from_s = time.monotonic()
         time.sleep(calm_s)
         steps = {tag: time.monotonic() for tag in FAULTS[fault](cluster)}
@@ -188,7 +192,7 @@ def measure_outage(
         time.sleep(calm_s)
         for pipe in pipes.values():
             pipe.send("stop")
-        calls = {name: _receive(pipe) for name, pipe in pipes.items()}
+        calls = {name: receive(pipe) for name, pipe in pipes.items()}
     case = {"servers": cluster.backend.name, "fault": fault, "fault_s": ended_s - min(steps.values())}
     with sync.ClusterClient.from_url(cluster.url, retry_timeout_s=_DEADLINE_S) as reader:
         return [
@@ -228,9 +232,10 @@ def delays(calls: Sequence[Call], calm_from_s: float, steps: Mapping[str, float]
 
 
 @contextmanager
-def _started(name: str, connect: Connect, address: Address) -> Iterator[Connection]:
+def started(load: Callable[..., None], *arguments: object) -> Iterator[Connection]:
+    """Run `load(*arguments, pipe)` in a process of its own, and yield the other end of the pipe."""
     ours, theirs = multiprocessing.Pipe()
-    process = multiprocessing.get_context("spawn").Process(target=_run_load, args=(name, connect, address, theirs))
+    process = multiprocessing.get_context("spawn").Process(target=load, args=(*arguments, theirs))
     with ours:
         with theirs:
             process.start()
@@ -241,7 +246,7 @@ def _started(name: str, connect: Connect, address: Address) -> Iterator[Connecti
             process.join()
 
 
-def _receive(pipe: Connection) -> Any:
+def receive(pipe: Connection) -> Any:
     try:
         if pipe.poll(4 * _DEADLINE_S):
             return pipe.recv()

@@ -21,7 +21,7 @@ def speed_table(summaries: Sequence[CaseSummary], title: str) -> Table:
     for row in summaries:
         table.add_row(
             row.case,
-            f"{row.node_requests_per_s / 1000:.0f}k/{row.redis_requests_per_s / 1000:.0f}k",
+            f"{_rate_text(row.node_requests_per_s)}/{_rate_text(row.redis_requests_per_s)}",
             _spread_text(row.throughput_ratio),
             f"{row.node_cpu_us:.1f}/{row.redis_cpu_us:.1f}",
             f"{row.node_p99_ms:.1f}/{row.redis_p99_ms:.1f}",
@@ -30,6 +30,10 @@ def speed_table(summaries: Sequence[CaseSummary], title: str) -> Table:
     if summaries:
         table.add_row("geometric mean", "", f"{mean_ratio(summaries):.2f}")
     return table
+
+
+def _rate_text(per_s: float) -> str:
+    return f"{per_s:.0f}" if per_s < 10_000 else f"{per_s / 1000:.0f}k"
 
 
 def memory_table(growths: Sequence[Growth], title: str) -> Table:

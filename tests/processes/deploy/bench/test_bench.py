@@ -21,7 +21,14 @@ from trivet_deploy.internal.bench.memory import KINDS, Kind, measure_growth
 from trivet_deploy.internal.bench.proxy import HAPROXY, bench_proxy
 from trivet_deploy.internal.bench.proxy_crowd import bench_crowd
 from trivet_deploy.internal.bench.receipts import WITH, WITHOUT, measure_abandoned, measure_speed
-from trivet_deploy.internal.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
+from trivet_deploy.internal.bench.replication import (
+    ASYNC,
+    SYNC,
+    durable_cases,
+    measure_durable,
+    measure_replication,
+    replication_cases,
+)
 from trivet_deploy.internal.bench.sandbox import CALLS, bench_sandbox, result_script_for, script_for
 from trivet_deploy.internal.bench.servers import Server, node_command, redis_server_command, require_compiled, running
 from trivet_deploy.internal.bench.subscribers import Subscribers
@@ -67,6 +74,20 @@ def test_synchronous_replication_is_compared_with_asynchronous_and_with_wait() -
     samples = measure_replication(replication_cases(0.004), sys.executable, {"redis": redis_server_command()}, 1)
     assert [row.peer for row in summarize(samples, SYNC, ASYNC, "redis")] == [ASYNC] * 4 + ["redis"]
     assert all(each.keys > 0 for each in samples)
+
+
+@needs_redis
+@pytest.mark.needs("strace")
+def test_each_durable_write_waits_for_a_slow_fsync() -> None:
+    samples = measure_durable(durable_cases(0.05), sys.executable, {"redis": redis_server_command()}, 1)
+    assert [row.peer for row in summarize(samples, SYNC, "redis")] == ["redis"] * 3
+    assert all(each.latency_p50_ms >= 2 for each in samples if "readers" not in each.case)
+
+
+def test_durable_writes_are_not_measured_without_strace(monkeypatch) -> None:
+    monkeypatch.setenv("PATH", "")
+    with pytest.raises(BenchError, match="strace is not installed"):
+        measure_durable(durable_cases(1), sys.executable, {}, 1)
 
 
 @needs_redis

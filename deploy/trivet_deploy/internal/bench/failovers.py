@@ -1,0 +1,291 @@
+"""`trivet bench --failovers`: the longest gap between a client's acknowledged writes, in a crash or a planned stop.
+
+Each client has its own process. It pauses for 5 ms after each write, and tries again after each error. Trivet has the
+defaults of `trivet up`, and the peers have their own. Before a planned stop, a node gets `shutdown-on-sigterm failover`
+if it knows that setting, as it does in Compose and Kubernetes.
+"""
+
+import base64
+import importlib
+import json
+import logging
+import shutil
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
+from functools import partial
+from http.client import HTTPConnection, HTTPException
+from importlib.util import find_spec
+from itertools import cycle
+from multiprocessing.connection import Connection
+from pathlib import Path
+from statistics import median
+from typing import Any, Final, NamedTuple
+
+from rich.console import Console
+from rich.table import Table
+
+from trivet_client import sync
+from trivet_deploy.errors import LocalServerError
+from trivet_deploy.internal.bench.errors import BenchError
+from trivet_deploy.internal.bench.outages import default_cluster, receive, started
+from trivet_deploy.internal.bench.servers import wait_for
+from trivet_deploy.model.info import SYNC
+from trivet_deploy.model.settings import APPENDFSYNC
+from trivet_deploy.network import LOOPBACK, free_port
+from trivet_deploy.servers.supervisor.owner import Child, supervisor
+from trivet_deploy.servers.supervisor.programs import COMMAND, Program
+from trivet_deploy.testing.cluster import LocalCluster
+from trivet_deploy.testing.group import ServerGroup
+from trivet_deploy.testing.servers import Node
+from trivet_deploy.testing.standalone import LocalSentinels
+from trivet_wire.connection import ErrorReply
+
+_KEY: Final = "gap"
+_PAUSE_S: Final = 0.005
+# The clients write for this long before and after a fault.
+_CALM_S: Final = 0.3
+# A fault is repeated only within this time, because one outage of a peer can take 20 s.
+_REPEATING_S: Final = 10.0
+# etcd does not answer a write that it has forwarded to a dead leader. So its client soon tries the next member.
+_ETCD_WRITE_TIMEOUT_S: Final = 0.1
+_ETCD_TIMEOUT_S: Final = 10.0
+_ETCD_MEMBERS: Final = 3
+
+# Connects, and returns a function that writes once. Another process calls it, so pickle must be able to send it.
+Connect = Callable[[], Callable[[], object]]
+
+
+class System(NamedTuple):
+    """Running servers, and their clients by name. `end` takes `is_primary` and `is_planned`."""
+
+    clients: Mapping[str, Connect]
+    end: Callable[[bool, bool], None]
+    hand_over: Callable[[], object]
+    restore: Callable[[], None]
+
+
+FAULTS: Final[dict[str, Callable[[System], object]]] = {
+    "kill -9 of a primary": lambda system: system.end(True, False),
+    "kill -9 of a replica": lambda system: system.end(False, False),
+    "planned stop of a primary": lambda system: system.end(True, True),
+    "planned stop of a replica": lambda system: system.end(False, True),
+    "handover, as by CLUSTER FAILOVER": lambda system: system.hand_over(),
+}
+
+
+def bench_failovers(peers: Mapping[str, str], rounds: int, only: str, console: Console) -> dict[str, Any]:
+    """Print and return the gaps of the cases with `only` in "SYSTEM FAULT". Raises BenchError.
+
+    `peers` are the paths of servers by name.
+    """
+    systems: dict[str, Callable[[], AbstractContextManager[System]]] = {"cluster": _trivet_cluster}
+    if find_spec("redis"):
+        systems["proxy"] = _trivet_proxy
+    if shutil.which("etcd"):
+        systems["etcd"] = _etcd
+    systems |= {name: partial(_peer_cluster, name, path) for name, path in peers.items()}
+    gaps_s: dict[str, dict[str, list[float]]] = {}
+    try:
+        for name, running in systems.items():
+            if faults := [fault for fault in FAULTS if only in f"{name} {fault}"]:
+                with console.status(name), running() as system:
+                    for fault, client, gap_s in measure_gaps(system, faults, rounds):
+                        gaps_s.setdefault(client, {}).setdefault(fault, []).append(gap_s)
+    except LocalServerError as error:
+        raise BenchError(str(error)) from error
+    if not gaps_s:
+        raise BenchError(f"no case has {only!r} in its name. The systems are: {', '.join(systems)}")
+    headings, *rows = gap_cells(gaps_s)
+    table = Table(*headings, box=None)
+    for row in rows:
+        table.add_row(*row)
+    console.print(table)
+    return {"gaps_s": gaps_s}
+
+
+def gap_cells(gaps_s: Mapping[str, Mapping[str, Sequence[float]]]) -> list[tuple[str, ...]]:
+    """Return the headings, and a row for each client."""
+
+    def cell(each: Sequence[float]) -> str:
+        spread = f" ({min(each):.2f} to {max(each):.2f})" if len(each) > 1 else ""
+        return f"{median(each):.2f}{spread}" if each else ""
+
+    faults = [fault for fault in FAULTS if any(fault in row for row in gaps_s.values())]
+    rows = ((client, *(cell(row.get(fault, ())) for fault in faults)) for client, row in gaps_s.items())
+    return [("longest gap in s: median (range)", *faults), *rows]
+
+
+def measure_gaps(system: System, faults: Sequence[str], rounds: int) -> Iterator[tuple[str, str, float]]:
+    """Yield the fault, the client and its longest gap, for each round."""
+    with ExitStack() as stack:
+        pipes = {name: stack.enter_context(started(_write_steadily, each)) for name, each in system.clients.items()}
+
+        def gaps_since_last_call() -> dict[str, float]:
+            time.sleep(_CALM_S)
+            for pipe in pipes.values():
+                pipe.send("report")
+            return {name: receive(pipe) for name, pipe in pipes.items()}
+
+        for fault in faults:
+            until_s = time.monotonic() + _REPEATING_S
+            for _ in range(rounds):
+                gaps_since_last_call()
+                FAULTS[fault](system)
+                yield from ((fault, name, gap_s) for name, gap_s in gaps_since_last_call().items())
+                system.restore()
+                if time.monotonic() > until_s:
+                    break
+
+
+def _write_steadily(connect: Connect, pipe: Connection) -> None:
+    """Answer each message with the longest gap since the last one. The answer waits for a write that succeeds."""
+    logging.disable()
+    write = connect()
+    longest_s, written_s = 0.0, time.monotonic()
+    while True:
+        time.sleep(_PAUSE_S)
+        is_asked = pipe.poll()
+        with suppress(Exception):
+            write()
+            now_s = time.monotonic()
+            longest_s, written_s = max(longest_s, now_s - written_s), now_s
+            if is_asked:
+                pipe.recv()
+                pipe.send(longest_s)
+                longest_s = 0.0
+
+
+def _our_client(url: str) -> Callable[[], object]:
+    return partial(sync.ClusterClient.from_url(url).incr, _KEY)
+
+
+def _redis_py(module: str, class_name: str, url: str) -> Callable[[], object]:
+    return partial(getattr(importlib.import_module(module), class_name).from_url(url).incr, _KEY)
+
+
+@contextmanager
+def _trivet_cluster() -> Iterator[System]:
+    with default_cluster("trivet", is_sync=True) as cluster:
+        clients: dict[str, Connect] = {"trivet_client": partial(_our_client, cluster.url)}
+        if find_spec("redis"):
+            clients["trivet_client.redis_py"] = partial(
+                _redis_py, "trivet_client.redis_py", "RedisCluster", cluster.url
+            )
+            clients["redis-py's RedisCluster"] = partial(_redis_py, "redis", "RedisCluster", cluster.url)
+        yield _system_of_cluster(cluster, clients)
+
+
+@contextmanager
+def _peer_cluster(name: str, path: str) -> Iterator[System]:
+    with default_cluster(path) as cluster:
+        yield _system_of_cluster(cluster, {name: partial(_our_client, cluster.url)})
+
+
+def _system_of_cluster(cluster: LocalCluster, clients: Mapping[str, Connect]) -> System:
+    def end(is_primary: bool, is_planned: bool) -> None:
+        _end(cluster, cluster.primary_of(_KEY) if is_primary else cluster.replicas_of(_KEY)[0], is_planned)
+
+    return System(clients, end, partial(cluster.failover, _KEY), cluster.restore)
+
+
+@contextmanager
+def _trivet_proxy() -> Iterator[System]:
+    group = LocalSentinels(settings={"appendfsync": APPENDFSYNC[SYNC]}, sync=True, proxy=True)
+    group.uses_links = False
+
+    def end(is_primary: bool, is_planned: bool) -> None:
+        _end(group, next(node for node in group.nodes if (node.role == "primary") == is_primary), is_planned)
+
+    with group:
+        clients = {"redis-py through the proxy": partial(_redis_py, "redis", "Redis", group.proxy_url)}
+        yield System(clients, end, group.failover, group.restore)
+
+
+def _end(group: ServerGroup, node: Node, is_planned: bool) -> None:
+    [server] = (each for each in group.servers if each.address.port == node.port)
+    if is_planned:
+        with suppress(ErrorReply):
+            server.call("CONFIG", "SET", "shutdown-on-sigterm", "failover")
+        server.process.stop()
+    else:
+        server.kill()
+
+
+def _ask_etcd(connection: HTTPConnection, path: str, **request: str) -> Any:
+    """Return the reply of etcd's HTTP gateway, or None after any failure."""
+    try:
+        connection.request("POST", f"/v3/{path}", json.dumps(request).encode())
+        response = connection.getresponse()
+        reply = json.load(response)
+    except (OSError, HTTPException, ValueError):
+        connection.close()
+        return None
+    return None if "error" in reply else reply
+
+
+def _etcd_client(ports: Sequence[int]) -> Callable[[], object]:
+    connections = cycle([HTTPConnection(LOOPBACK, port, _ETCD_WRITE_TIMEOUT_S) for port in ports])
+    connection, key = next(connections), base64.b64encode(_KEY.encode()).decode()
+
+    def write() -> None:
+        nonlocal connection
+        while _ask_etcd(connection, "kv/put", key=key, value=key) is None:
+            connection = next(connections)
+            time.sleep(_PAUSE_S)
+
+    return write
+
+
+@contextmanager
+def _etcd() -> Iterator[System]:
+    # The URL for the other members, by the port for clients.
+    urls = {free_port(): f"http://{LOOPBACK}:{free_port()}" for _ in range(_ETCD_MEMBERS)}
+
+    def start(port: int) -> Child:
+        options = {
+            "name": port,
+            "data-dir": Path(folder, str(port)),
+            "initial-cluster": ",".join(f"{name}={url}" for name, url in urls.items()),
+            **dict.fromkeys(("listen-peer-urls", "initial-advertise-peer-urls"), urls[port]),
+            **dict.fromkeys(("listen-client-urls", "advertise-client-urls"), f"http://{LOOPBACK}:{port}"),
+        }
+        command = ("etcd", *(f"--{name}={value}" for name, value in options.items()))
+        process = supervisor().spawn(Program("etcd", COMMAND, command, Path(folder, f"{port}.log")))
+        stack.callback(process.wait)
+        stack.callback(process.kill)
+        return process
+
+    def ask(port: int, path: str, **request: str) -> Any:
+        with closing(HTTPConnection(LOOPBACK, port, _ETCD_TIMEOUT_S)) as connection:
+            return _ask_etcd(connection, path, **request)
+
+    def member(is_leader: bool) -> tuple[int, str]:
+        """Return the port and the ID of the leader, or of a follower."""
+        for port in urls:
+            status = ask(port, "maintenance/status")
+            if status and (status["header"]["member_id"] == status.get("leader")) == is_leader:
+                return port, status["header"]["member_id"]
+        raise BenchError("etcd has no leader, or no follower")
+
+    def end(is_primary: bool, is_planned: bool) -> None:
+        process = processes[member(is_primary)[0]]
+        (process.terminate if is_planned else process.kill)()
+        process.wait()
+
+    def hand_over() -> None:
+        if ask(member(True)[0], "maintenance/transfer-leadership", targetID=member(False)[1]) is None:
+            raise BenchError("the leader of etcd has not handed over")
+
+    def restore() -> None:
+        for port in urls:
+            if port not in processes or processes[port].poll() is not None:
+                processes[port] = start(port)
+        # A read needs a leader, and a member that has caught up with it.
+        wait_for(lambda: all(ask(port, "kv/range", key="AA==") for port in urls), "the members of etcd")
+
+    processes: dict[int, Child] = {}
+    with tempfile.TemporaryDirectory(prefix="trivet-bench-") as folder, ExitStack() as stack:
+        restore()
+        yield System({"etcd": partial(_etcd_client, list(urls))}, end, hand_over, restore)

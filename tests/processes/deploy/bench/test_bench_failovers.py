@@ -1,0 +1,32 @@
+"""The benchmark of the gaps between writes: its table, and short runs."""
+
+import pytest
+from rich.console import Console
+
+from trivet_deploy.internal.bench.errors import BenchError
+from trivet_deploy.internal.bench.failovers import FAULTS, bench_failovers, gap_cells
+
+KILL, _, STOP, *_ = FAULTS
+
+
+def test_a_cell_has_the_median_and_the_range_of_its_rounds():
+    headings, *rows = gap_cells({"ours": {STOP: [0.1], KILL: [0.3, 0.9, 0.2]}, "peer": {KILL: [17]}})
+    assert headings[1:] == (KILL, STOP)
+    assert rows == [("ours", "0.30 (0.20 to 0.90)", "0.10"), ("peer", "17.00", "")]
+
+
+def test_an_unknown_case_is_refused():
+    with pytest.raises(BenchError, match="no case has 'flood'"):
+        bench_failovers({}, 1, "flood", Console(quiet=True))
+
+
+@pytest.mark.release
+@pytest.mark.parametrize(
+    ("system", "clients"), [("cluster", 3), ("proxy", 1), pytest.param("etcd", 1, marks=pytest.mark.needs("etcd"))]
+)
+def test_each_client_writes_again_after_each_fault(system, clients):
+    gaps_s = bench_failovers({}, 1, system, Console(quiet=True))["gaps_s"]
+    assert [list(row) for row in gaps_s.values()] == [list(FAULTS)] * clients
+    if system == "etcd":
+        # Its followers wait for a second after the last heartbeat.
+        assert gaps_s["etcd"][KILL][0] > 0.5
