@@ -10,7 +10,7 @@ from trivet_sentinel.commands.reports import Fields
 from trivet_sentinel.commands.state import NO_SUCH_GROUP, Client, Command, Server, exact_texts, no_subcommand, text
 from trivet_sentinel.config.options import BadOption, port_number
 from trivet_sentinel.config.state_file import check_host, check_new_name, positive_quorum
-from trivet_sentinel.machine import clusters, election, failover, groups, handover, voters
+from trivet_sentinel.machine import clusters, detection, election, failover, groups, handover, voters
 from trivet_sentinel.machine.record import active, refusing_nodes
 from trivet_sentinel.machine.selection import select_replica, synchronizes_soon
 from trivet_sentinel.machine.state import Group, Sentinel, Settings
@@ -108,6 +108,8 @@ def _is_down_by_address(server: Server, client: Client, arguments: list[bytes]) 
 
     if group is None or run_id == "*":
         reply()
+        if group is not None and is_down:
+            detection.note_question(sentinel, group)
     else:
         vote = election.give_vote(sentinel, group, epoch, run_id)
         server.reply_after_save = lambda is_saved: reply(*vote) if is_saved else reply()

@@ -5,12 +5,15 @@ objectively down if at least `quorum` sentinels, this one included, say so. A se
 IS-MASTER-DOWN-BY-ADDR as soon as the primary is down for itself. It asks often in the first seconds, because the others
 detect the failure within milliseconds of each other.
 (Redis Sentinel documentation, "SDOWN and ODOWN failure state".)
+
+In a synchronous shard, a node is also down as soon as its process seems to have ended. That is no proof, because a
+firewall can look the same. But there a needless failover loses nothing, since the successor waits for its leases.
 """
 
 from typing import Final
 
 from trivet_sentinel.machine import copies, election, isolation, links, record, shards, successors
-from trivet_sentinel.machine.state import Group, Instance, Node, Peer, Sentinel
+from trivet_sentinel.machine.state import Group, Instance, Node, Peer, Port, Sentinel
 
 ASK_PERIOD_URGENT_MS: Final = 100
 URGENT_FOR_MS: Final = 3000
@@ -29,7 +32,7 @@ def check_subjectively_down(sentinel: Sentinel, group: Group, instance: Instance
         or record.is_primary_replaced(sentinel, group)
         or isolation.is_isolated(sentinel, group)
     )
-    if is_silent(sentinel, group, instance) or primary_failed:
+    if is_unresponsive(sentinel, group, instance) or primary_failed:
         if instance.down_since_ms is None:
             instance.down_since_ms = sentinel.now_ms
             sentinel.announce_instance("+sdown", group, instance)
@@ -43,10 +46,21 @@ def check_subjectively_down(sentinel: Sentinel, group: Group, instance: Instance
                 links.reconnect(sentinel, group.primary.link)
 
 
-def is_silent(sentinel: Sentinel, group: Group, instance: Instance) -> bool:
-    """Return whether the instance has not given a valid answer to PING for down-after-milliseconds."""
+def is_unresponsive(sentinel: Sentinel, group: Group, instance: Instance) -> bool:
+    """Return whether the instance has ended, or has not given a valid answer to PING for down-after-milliseconds."""
     since = instance.link.waiting_since_ms
-    return since is not None and sentinel.is_due(since + group.settings.down_after_ms)
+    return since is not None and (_has_ended(instance) or sentinel.is_due(since + group.settings.down_after_ms))
+
+
+def _has_ended(instance: Instance) -> bool:
+    """Return whether a node of a synchronous shard has closed both of its links, and its port.
+
+    After CLIENT KILL, so many clients can connect at once that the kernel drops a probe. The subscription then shows
+    that the process lives.
+    """
+    if not isinstance(instance, Node) or not instance.link.is_probed or instance.link.port is not Port.CLOSED:
+        return False
+    return instance.subscription is None or not instance.subscription.is_open
 
 
 def _abandoned_its_role(sentinel: Sentinel, group: Group, primary: Node) -> bool:
@@ -112,6 +126,25 @@ def _says_down_now(sentinel: Sentinel, peer: Peer) -> bool:
     if peer.answered_ms is None or sentinel.now_ms - peer.answered_ms > valid_ms:
         return False
     return peer.says_down
+
+
+def forget_answers(sentinel: Sentinel, group: Group) -> None:
+    """Call this when the primary goes down. A synchronous one may have been down and up again a moment ago."""
+    if record.active(sentinel, group) is not None:
+        for peer in group.peers.values():
+            peer.says_down, peer.asked_ms = False, None
+
+
+def note_question(sentinel: Sentinel, group: Group) -> None:
+    """Call this when another sentinel asks about a primary that is down, which shows that it now agrees.
+
+    The request does not name its sender, so all sentinels that have not agreed yet are asked again.
+    """
+    if record.active(sentinel, group) is not None:
+        for peer in group.peers.values():
+            if not peer.says_down:
+                peer.asked_ms = None
+        sentinel.request_review(group)
 
 
 def ask_peers(sentinel: Sentinel, group: Group) -> None:

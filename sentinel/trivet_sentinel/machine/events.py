@@ -36,6 +36,14 @@ class LinkLost:
 
 
 @attrs.frozen
+class PortProbed:
+    """The result of a ProbePort."""
+
+    probe_id: int
+    is_open: bool
+
+
+@attrs.frozen
 class Received:
     """A whole reply or pub/sub message has arrived."""
 
@@ -60,7 +68,7 @@ class ScriptEnded:
     signal: int
 
 
-Event = Tick | LinkOpened | LinkLost | Received | ScriptStarted | ScriptEnded
+Event = Tick | LinkOpened | LinkLost | PortProbed | Received | ScriptStarted | ScriptEnded
 
 
 @attrs.frozen
@@ -71,6 +79,19 @@ class OpenLink:
     host: str
     port: int
     timeout_ms: int
+
+
+@attrs.frozen
+class ProbePort:
+    """Open a TCP connection and close it again, without a name lookup and without TLS. PortProbed must follow.
+
+    The port is closed if it refuses, or has not accepted after this process has been running for `patience_ms`.
+    """
+
+    probe_id: int
+    ip: str
+    port: int
+    patience_ms: int
 
 
 @attrs.frozen
@@ -149,6 +170,7 @@ class Reach:
 
 Effect = (
     OpenLink
+    | ProbePort
     | CloseLink
     | ResetOnClose
     | Transmit

@@ -316,7 +316,7 @@ def _promotion_failed(sentinel: Sentinel, group: Group, failover: Failover) -> b
     replica, deadline = failover.replica, failover.started_ms + _promotion_timeout_ms(group)
     if _depends_on_offset(sentinel, group) and _has_lost_data(sentinel, group, failover):
         sentinel.log(f"{replica.address} has lost data since it was selected, probably in a restart")
-    elif not detection.is_silent(sentinel, group, replica) and not sentinel.is_due(deadline):
+    elif not detection.is_unresponsive(sentinel, group, replica) and not sentinel.is_due(deadline):
         return False
     handover.cancel(sentinel, group, failover)
     _abort(sentinel, group, "-failover-abort-slave-timeout")

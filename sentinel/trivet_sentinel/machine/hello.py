@@ -149,9 +149,12 @@ def receive(sentinel: Sentinel, payload: bytes) -> None:
 
 
 def _receive_change(sentinel: Sentinel, run_id: str) -> None:
-    """Ask the nodes for INFO now, because their primary has a new replica or has handed its role over."""
+    """Ask the nodes for INFO now, because their primary has a new replica, has handed over, or is another node."""
     for group in sentinel.groups.values():
-        if group.primary.run_id == run_id:
+        has_taken_over = any(
+            node.run_id == run_id and record.is_primary(sentinel, group, node) for node in group.nodes()
+        )
+        if group.primary.run_id == run_id or has_taken_over:
             for node in group.nodes():
                 node.info_sent_ms = None
             sentinel.request_review(group)

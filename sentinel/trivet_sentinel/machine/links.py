@@ -7,13 +7,18 @@ gets messages.
 If a server refuses the connection, the sentinel tries again every 100 ms, and after 10 seconds every second. It
 replaces a connection that is open but silent: after a network partition, TCP can take a minute to send again, but a new
 connection works at once.
+
+When a node of a synchronous shard closes its link, the sentinel connects again at once, and also probes the port with a
+bare TCP connection. The link itself cannot tell whether the process lives: its name lookup can be slow, and a busy node
+delays the handshake of TLS. The kernel answers a probe, however busy the node is. Each further loss of the link repeats
+the probe, because the kernel may close the listening socket of a killed process last.
 """
 
 from collections.abc import Sequence
 from typing import Final
 
-from trivet_sentinel.machine.events import CloseLink, OpenLink, Reply, Transmit
-from trivet_sentinel.machine.state import Credentials, Group, Instance, Link, Node, OnReply, Sentinel, Settings
+from trivet_sentinel.machine.events import CloseLink, OpenLink, PortProbed, ProbePort, Reply, Transmit
+from trivet_sentinel.machine.state import Credentials, Group, Instance, Link, Node, OnReply, Port, Sentinel, Settings
 from trivet_wire.addresses import Address, is_loopback
 from trivet_wire.pushes import BUSY_PONG_PREFIX, HELLO_CHANNEL
 
@@ -22,6 +27,7 @@ RETRY_MS: Final = 100
 RETRY_SLOW_MS: Final = 1000
 RETRY_SLOW_AFTER_MS: Final = 10_000
 CONNECT_TIMEOUT_MS: Final = 2000
+PROBE_PATIENCE_MS: Final = 150
 # Every subscription gets our own hello messages. After three missing ones, but not before this time, it is replaced.
 SUBSCRIPTION_SILENCE_MS: Final = 6000
 PENDING_MAX: Final = 100
@@ -54,16 +60,17 @@ def link_to_node(sentinel: Sentinel, address: Address, settings: Settings, subsc
     return link
 
 
-def maintain(sentinel: Sentinel, group: Group, instance: Instance, *, pings_often: bool = False) -> None:
+def maintain(sentinel: Sentinel, group: Group, instance: Instance, *, is_synchronous: bool) -> None:
     """Do what is due for the links of `instance`: connect, send PING, replace a silent connection.
 
-    down-after-milliseconds counts from the first PING without an answer. `pings_often` sends that one sooner.
+    down-after-milliseconds counts from the first PING without an answer. A synchronous primary gets that one sooner.
     """
     link = instance.link
+    link.is_probed = is_synchronous and isinstance(instance, Node)
     open_if_due(sentinel, link)
     _replace_if_silent(sentinel, link, group.settings.down_after_ms)
     period_ms = ping_period_ms(sentinel, group.settings.down_after_ms)
-    if pings_often and len(link.pending) < _OFTEN_PENDING_MAX:
+    if is_synchronous and instance is group.primary and len(link.pending) < _OFTEN_PENDING_MAX:
         period_ms = min(period_ms, PING_PERIOD_MIN_MS)
     _ping_if_due(sentinel, link, period_ms)
     if isinstance(instance, Node) and instance.subscription is not None and link.is_open:
@@ -80,7 +87,7 @@ def open_if_due(sentinel: Sentinel, link: Link) -> None:
     link.id = sentinel.next_link_id
     sentinel.next_link_id += 1
     sentinel.links_by_id[link.id] = link
-    link.is_opening = True
+    link.is_opening, link.attempted_ms = True, sentinel.now_ms
     sentinel.effects.append(OpenLink(link.id, link.address.host, link.address.port, CONNECT_TIMEOUT_MS))
 
 
@@ -126,9 +133,10 @@ def _pong(sentinel: Sentinel, link: Link, reply: Reply) -> None:
         link.last_valid_pong_ms = sentinel.now_ms
         if text.startswith(b"PONG"):
             link.last_ready_ms = max(link.last_ready_ms, sentinel.now_ms - link.busy_ms)
-        if link.waiting_since_ms is not None and sentinel.now_ms - link.waiting_since_ms > RETRY_MS:
+        is_late = link.waiting_since_ms is not None and sentinel.now_ms - link.waiting_since_ms > RETRY_MS
+        if is_late or link.port is Port.CLOSED:
             _review_users(sentinel, link)
-        link.waiting_since_ms = None
+        link.waiting_since_ms, link.port = None, Port.IN_USE
     elif text.startswith(b"BUSY"):
         _kill_busy_script(sentinel, link)
     elif text.startswith(b"MISCONF"):
@@ -146,7 +154,8 @@ def _kill_busy_script(sentinel: Sentinel, link: Link) -> None:
 
 def _review_users(sentinel: Sentinel, link: Link) -> None:
     for group in sentinel.groups.values():
-        if any(instance.link is link for instance in (*group.nodes(), *group.peers.values())):
+        awaits_loss = any(node.subscription is link and node.link.port is Port.CLOSED for node in group.nodes())
+        if awaits_loss or any(instance.link is link for instance in (*group.nodes(), *group.peers.values())):
             sentinel.request_review(group)
 
 
@@ -226,7 +235,8 @@ def opened(sentinel: Sentinel, link_id: int, local_host: str, peer_host: str) ->
     sentinel.resolved[link.address.host] = peer_host
     link.is_open, link.is_opening = True, False
     link.opened_ms = link.activity_ms = sentinel.now_ms
-    link.local_host = local_host
+    link.opening_ms = sentinel.now_ms - link.attempted_ms
+    link.local_host, link.peer_host = local_host, peer_host
     # A machine with several addresses keeps the first one while it is in use.
     in_use = (each.local_host for each in sentinel.links_by_id.values() if each.is_open)
     if not is_loopback(local_host) and sentinel.outward_ip not in in_use:
@@ -276,13 +286,35 @@ def _handle_subscription(sentinel: Sentinel, link: Link, reply: Reply) -> None:
 
 
 def lost(sentinel: Sentinel, link_id: int) -> None:
-    """Handle LinkLost: try again later."""
+    """Handle LinkLost: try again, and find out whether the process of a synchronous node has ended."""
     link = sentinel.links_by_id.pop(link_id, None)
     if link is None:
         return
+    was_open = link.is_open
     _forget_connection(sentinel, link)
-    _retry_later(sentinel, link)
+    if link.is_probed and was_open and link.port is Port.IN_USE:
+        reconnect(sentinel, link)
+    else:
+        _retry_later(sentinel, link)
+    if link.is_probed and (link.port is Port.OPEN or (was_open and link.port is not Port.CLOSED)):
+        _probe(sentinel, link)
     _review_users(sentinel, link)
+
+
+def _probe(sentinel: Sentinel, link: Link) -> None:
+    link.port, link.probe_id = Port.PROBING, sentinel.next_link_id
+    sentinel.next_link_id += 1
+    # A distant node gets more time.
+    patience_ms = max(PROBE_PATIENCE_MS, 2 * link.opening_ms)
+    sentinel.effects.append(ProbePort(link.probe_id, link.peer_host, link.address.port, patience_ms))
+
+
+def probed(sentinel: Sentinel, event: PortProbed) -> None:
+    """Handle PortProbed, unless the node has answered meanwhile, or a later probe runs."""
+    for link in sentinel.links.values():
+        if link.port is Port.PROBING and link.probe_id == event.probe_id:
+            link.port = Port.OPEN if event.is_open else Port.CLOSED
+            _review_users(sentinel, link)
 
 
 def _retry_later(sentinel: Sentinel, link: Link) -> None:

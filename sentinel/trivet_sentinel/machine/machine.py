@@ -34,6 +34,7 @@ from trivet_sentinel.machine.events import (
     Event,
     LinkLost,
     LinkOpened,
+    PortProbed,
     Received,
     SaveState,
     ScriptEnded,
@@ -87,6 +88,8 @@ class SentinelMachine:
             links.opened(sentinel, event.link_id, event.local_host, event.peer_host)
         elif isinstance(event, LinkLost):
             links.lost(sentinel, event.link_id)
+        elif isinstance(event, PortProbed):
+            links.probed(sentinel, event)
         elif isinstance(event, ScriptStarted):
             scripts.started(sentinel, event)
         elif isinstance(event, ScriptEnded):
@@ -149,7 +152,7 @@ def _review(sentinel: Sentinel, group: Group) -> None:
     was_down = group.primary.down_since_ms is not None
     is_synchronous = record.active(sentinel, group) is not None
     for instance in (*group.nodes(), *group.peers.values()):
-        links.maintain(sentinel, group, instance, pings_often=is_synchronous and instance is group.primary)
+        links.maintain(sentinel, group, instance, is_synchronous=is_synchronous)
         if isinstance(instance, Node):
             record.report_if_due(sentinel, group, instance)
             record.expect_late_clients(sentinel, group, instance)
@@ -163,6 +166,7 @@ def _review(sentinel: Sentinel, group: Group) -> None:
         return
     if group.primary.down_since_ms is not None and not was_down:
         nodes.refresh_replicas(sentinel, group)
+        detection.forget_answers(sentinel, group)
     record.discover_members(sentinel, group)
     detection.check_objectively_down(sentinel, group)
     expiry.remove_stale(sentinel, group)

@@ -173,6 +173,9 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
     node.member = Member(fields.get("sync_node_id", ""), fields.get("sync_data_id", ""))
     record.report_if_due(sentinel, group, node)
     record.follow(sentinel, group, node)
+    if group.primary.down_since_ms is not None and record.active(sentinel, group) is not None:
+        # The promotion of a member may wait only for this INFO.
+        sentinel.request_review(group)
     if node.may_have_clients:
         node.may_have_clients = False
         record.close_stray_clients(sentinel, group, node)

@@ -26,7 +26,7 @@ _SYNC_START_MS: Final = 10_000
 
 def _is_silent(sentinel: Sentinel, group: Group, node: Node) -> bool:
     is_late = sentinel.now_ms - node.link.last_valid_pong_ms > INFO_VALID_MS
-    return detection.is_silent(sentinel, group, node) or not node.link.is_open or is_late
+    return detection.is_unresponsive(sentinel, group, node) or not node.link.is_open or is_late
 
 
 def _has_old_info(sentinel: Sentinel, group: Group, node: Node) -> bool:

@@ -44,6 +44,16 @@ class Credentials:
     password: str = ""
 
 
+class Port(enum.Enum):
+    """What a sentinel knows about the port of a node in a synchronous shard. A valid answer to PING resets it."""
+
+    # The node has not closed the link.
+    IN_USE = enum.auto()
+    PROBING = enum.auto()
+    OPEN = enum.auto()
+    CLOSED = enum.auto()
+
+
 @attrs.define(eq=False)
 class Link:
     """One connection to one address.
@@ -71,11 +81,19 @@ class Link:
     is_opening: bool = False
     is_subscribed: bool = False
     retry_at_ms: int = -NEVER_DUE_MS
+    # When the latest attempt to connect began, and how long the latest successful one took.
+    attempted_ms: int = 0
+    opening_ms: int = 0
     opened_ms: int = 0
     activity_ms: int = 0
     ping_sent_ms: int | None = None
     ping_outstanding: bool = False
     local_host: str = ""
+    peer_host: str = ""
+    # Whether the loss of the connection leads to a probe of the port: see links.py.
+    is_probed: bool = False
+    port: Port = Port.IN_USE
+    probe_id: int = 0
     users: int = 1
     # The new names of commands at the server (sentinel rename-command), from their names in lower case.
     renamed_commands: dict[str, str] = attrs.field(factory=dict)

@@ -23,6 +23,7 @@ from trivet_sentinel.machine.events import (
     KillScript,
     LogLine,
     OpenLink,
+    ProbePort,
     Reach,
     ResetOnClose,
     SaveState,
@@ -221,6 +222,8 @@ class SentinelDriver:
             self._announce(effect)
         elif isinstance(effect, OpenLink):
             self._links.open(effect)
+        elif isinstance(effect, ProbePort):
+            self._nursery.start_soon(self._links.probe, effect)
         elif isinstance(effect, CloseLink):
             self._links.close(effect.link_id)
         elif isinstance(effect, ResetOnClose):

@@ -9,7 +9,7 @@ from typing import Final
 
 import attrs
 
-from trivet_sentinel.machine.events import Event, LinkLost, LinkOpened, OpenLink, Received
+from trivet_sentinel.machine.events import Event, LinkLost, LinkOpened, OpenLink, PortProbed, ProbePort, Received
 from trivet_wire.config_text import to_bytes
 from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import set_reset_on_close
@@ -21,6 +21,7 @@ from trivet_wire.reply_reader import INCOMPLETE, reply_reader
 from trivet_wire.units import MS_PER_S
 
 _RECEIVE_BYTES: Final = 65536
+_PROBE_STEP_MS: Final = 10
 
 
 @attrs.define(eq=False)
@@ -91,6 +92,30 @@ class Links:
                 # The link's own task then delivers LinkLost.
                 link.scope.cancel()
         self._with_unsent.clear()
+
+    async def probe(self, effect: ProbePort) -> None:
+        """Find out whether a port is open, and deliver the result."""
+        is_open = False
+
+        async def connect() -> None:
+            nonlocal is_open
+            try:
+                (await self._host.connect(effect.ip, effect.port, None, self._source_address)).close()
+                is_open = True
+            except ConnectionRefusedError:
+                pass
+            except OSError:
+                # The cause may be on this machine. The link gets the rest of the time to show that the node lives.
+                return
+            nursery.cancel_scope.cancel()
+
+        async with self._host.open_nursery() as nursery:
+            nursery.start_soon(connect)
+            # A deadline would also pass while this process gets no CPU. Here such a pause uses up only one step.
+            for _ in range(effect.patience_ms // _PROBE_STEP_MS):
+                await self._host.sleep(_PROBE_STEP_MS / MS_PER_S)
+            nursery.cancel_scope.cancel()
+        self._deliver(PortProbed(effect.probe_id, is_open))
 
     async def _run(self, effect: OpenLink, link: _Outgoing) -> None:
         reason = "connection closed by the peer"

@@ -5,6 +5,7 @@
   end of an import or a dispute, or the slot is moving to or from their shards.
 - No two nodes of a cluster serve a slot for long if they reach each other, or if one of them reaches no node.
 - The sentinels elect one leader for a group in an epoch. It promotes one node, which they all name for that epoch.
+- A sentinel takes a node for ended only if the node has not listened, or a fault has come between the two.
 """
 
 import itertools
@@ -17,8 +18,9 @@ from trivet_deploy.internal.selftest.moves import Moves
 from trivet_deploy.internal.selftest.system import System
 from trivet_deploy.servers.simulated_host.machine import BrokenRule
 from trivet_deploy.servers.simulated_host.servers import BUS_PORT, SimulatedNode, SimulatedSentinel
+from trivet_deploy.servers.simulated_host.sockets import Listener
 from trivet_node.server.failover import recovery
-from trivet_sentinel.machine.state import FailoverState
+from trivet_sentinel.machine.state import FailoverState, Link, Port
 
 _SAMPLE_MS: Final = 100
 # After a cut, TCP needs up to this time to repeat what it has lost.
@@ -61,8 +63,10 @@ class _Rules:
         # The groups and epochs of forced failovers, and the last epoch in which a sentinel may vote again.
         self._forced: set[tuple[str, int]] = set()
         self._greatest_epoch = self._forgotten_epoch = 0
+        # For each link with a probe: its ID, the listener that it must reach, and the length of the timeline.
+        self._probes: dict[Link, tuple[int, Listener | None, int]] = {}
         for sentinel in system.sentinels:
-            sentinel.watchers.append(partial(self._check_leader, sentinel))
+            sentinel.watchers += [partial(self._check_leader, sentinel), partial(self._check_probes, sentinel)]
 
     def sample(self) -> None:
         self._world.after(_SAMPLE_MS, self.sample)
@@ -136,6 +140,26 @@ class _Rules:
     def _is_alone(self, node: SimulatedNode) -> bool:
         is_open, others = self._world.network.is_open, [each for each in self._system.nodes if each is not node]
         return self._system.shape.shards > 1 and not any(is_open(each.address, node.address) for each in others)
+
+    def _check_probes(self, sentinel: SimulatedSentinel) -> None:
+        for link in sentinel.state.links.values():
+            if link.port is Port.PROBING and self._probes.get(link, (None,))[0] != link.probe_id:
+                self._probes[link] = link.probe_id, self._reachable_listener(sentinel, link), len(self._world.timeline)
+            elif link.port is Port.CLOSED and link in self._probes:
+                probe_id, listener, first_line = self._probes.pop(link)
+                # A fault may have ended already, or may have reset the probe itself. A pause excuses nothing.
+                faults = [line.text for line in self._world.timeline[first_line:] if line.level == "fault"]
+                was_reachable = listener is not None and listener is self._reachable_listener(sentinel, link)
+                if probe_id == link.probe_id and was_reachable and all(text.startswith("is paused") for text in faults):
+                    self._fail(f"needless suspicion: {sentinel} takes {link.address} for ended, although it listens")
+
+    def _reachable_listener(self, sentinel: SimulatedSentinel, link: Link) -> Listener | None:
+        network, ends = self._world.network, (sentinel.address, link.peer_host)
+        route = (*ends, link.address.port)
+        if network.is_blocked(*route) or network.is_filtered(route) or not network.delays_us.keys().isdisjoint(ends):
+            return None
+        is_open = network.is_open(*ends) and network.is_open(*reversed(ends))
+        return self._world.interfaces[link.peer_host].listeners.get(link.address.port) if is_open else None
 
     def _check_leader(self, sentinel: SimulatedSentinel) -> None:
         """A sentinel that has lost its file votes again, and SENTINEL FAILOVER needs no votes."""

@@ -24,6 +24,8 @@ Route = tuple[str, str, int]
 
 class Signal(Enum):
     CONNECT = auto()
+    # A CONNECT that a filter keeps from the listener. The machine answers it as if the port were closed.
+    FILTERED = auto()
     ACCEPT = auto()
     END = auto()
     RESET = auto()
@@ -49,6 +51,8 @@ class Network:
         self._cuts: Counter[tuple[str, str]] = Counter()
         # The connections that a firewall drops: the addresses of the client and of the server, and the server's port.
         self._blocks: list[frozenset[Route]] = []
+        # The same for the new connections that a firewall refuses.
+        self._filters: list[frozenset[Route]] = []
         # What each piece to or from an address takes in addition.
         self.delays_us: dict[str, int] = {}
         self._stalled: dict[Pipe, int] = {}
@@ -65,11 +69,14 @@ class Network:
     def is_blocked(self, client: str, server: str, port: int) -> bool:
         return any((client, server, port) in routes for routes in self._blocks)
 
+    def is_filtered(self, route: Route | None) -> bool:
+        return any(route in routes for routes in self._filters)
+
     def is_impaired(self, address: str) -> bool:
-        """Return whether a cut, a block or a delay concerns an address, or bulk data are on their slow way to it."""
+        """Return whether a cut, a firewall or a delay concerns an address, or bulk data are on their slow way to it."""
         if self.arrivals_us.get(address, 0) > self.scheduler.now_us:
             return True
-        is_blocked = any(address in route for routes in self._blocks for route in routes)
+        is_blocked = any(address in route for routes in self._blocks + self._filters for route in routes)
         return is_blocked or address in self.delays_us or any(address in pair for pair in self._cuts)
 
     def set_power(self, address: str, is_on: bool) -> None:
@@ -104,14 +111,24 @@ class Network:
 
         return end
 
+    def refuse(self, pairs: Iterable[tuple[str, str]], port: int) -> Callable[[], None]:
+        """Refuse new connections from the first address of each pair to a port of the second. Return what ends that."""
+        own = frozenset((client, server, port) for client, server in pairs)
+        self._filters.append(own)
+
+        def end() -> None:
+            self._filters = [each for each in self._filters if each is not own]
+
+        return end
+
     def delay(self, address: str, delay_ms: float) -> Callable[[], object]:
         """Let each piece to and from an address take longer. Return a function that ends this."""
         self.delays_us[address] = int(delay_ms * US_PER_MS)
         return lambda: self.delays_us.pop(address, None)
 
     def heal(self) -> None:
-        """End all cuts, blocks and delays."""
-        self._cuts, self._blocks, self.delays_us = Counter(), [], {}
+        """End all cuts, blocks, filters and delays."""
+        self._cuts, self._blocks, self._filters, self.delays_us = Counter(), [], [], {}
         self.byte_us = 0
         self._repeat()
 
@@ -187,6 +204,8 @@ class Pipe:
             _, piece = pieces.popleft()
             if isinstance(piece, bytes):
                 self.size_bytes -= len(piece)
+            elif piece is Signal.CONNECT and network.is_filtered(self.route):
+                piece = Signal.FILTERED
             self.receive(piece)
         self._is_moving = len(pieces) != 0
         if pieces:

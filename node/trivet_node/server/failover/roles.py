@@ -23,6 +23,7 @@ from trivet_node.server.execution import receipts
 from trivet_node.server.execution.blocking import redirect_if_needed
 from trivet_node.server.persistence import aof
 from trivet_node.server.replication import bookmarks, divergence
+from trivet_node.server.replication.sentinels import report_promotion
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import output_commit
 from trivet_node.server.synchronous.machine.in_sync_set import State
@@ -107,6 +108,7 @@ def become_primary(server: Server, cause: Cause) -> None:
     if server.synchronous.in_sync.state is not State.OFF:
         # server/synchronous/driver.py decides when this node serves.
         output_commit.suspend(server, "")
+        report_promotion(server)
     first_replicas.begin(server)
     _finish_change(server, PROMOTED)
 

@@ -11,6 +11,11 @@ def report_change(server: Server) -> None:
         deliver(server, HELLO_CHANNEL.encode(), CHANGE_PREFIX + server.run_id.encode())
 
 
+def report_promotion(server: Server) -> None:
+    """Call this when a member of a synchronous shard has become its primary."""
+    deliver(server, HELLO_CHANNEL.encode(), CHANGE_PREFIX + server.run_id.encode())
+
+
 def report_handover(server: Server) -> None:
     """Call this when the node gives up its role. The sentinels of a cluster then look for the new primary."""
     deliver(server, HELLO_CHANNEL.encode(), HANDOVER_PREFIX + server.run_id.encode())

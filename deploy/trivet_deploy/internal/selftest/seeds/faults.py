@@ -11,6 +11,7 @@ from trivet_deploy.servers.simulated_host.servers import SimulatedNode, Simulate
 
 _AOF_DIRECTORY: Final = "appendonlydir"
 _STATE_FILE: Final = "appendonlydir-appendonly.aof.in-sync"
+_CLIENT_TYPES: Final = ("normal", "pubsub", "replica", "master")
 _CLOCK_STEPS_MS: Final = (500, 30_000, 3_600_000)
 # The time in which what a process has just sent gets to the others.
 _SOON_MS: Final = 30
@@ -118,6 +119,29 @@ def reset_connections(strike: Strike) -> bool:
         each.reset()
     strike.tell(f"loses {len(broken)} connections")
     return True
+
+
+def close_connections(strike: Strike) -> bool:
+    """A node that works closes its connections in good order. That is no reason for a failover."""
+    for kind in strike.random.sample(_CLIENT_TYPES, strike.random.randint(1, len(_CLIENT_TYPES))):
+        strike.system.ask(strike.node, "CLIENT", "KILL", "TYPE", kind)
+        strike.tell(f"closes its connections of the type {kind}", strike.node)
+    return strike.node.is_running
+
+
+def refuse_connections(strike: Strike) -> bool:
+    """A firewall makes a node that works look as if it had ended. Clients may still reach it."""
+    random, system, node = strike.random, strike.system, strike.node
+    if system.mode != "sync":
+        return False
+    some = random.sample(system.sentinels, random.randint(1, len(system.sentinels)))
+    far: list[Machine] = random.choice(([*some], [*system.sentinels], system.others(node)))
+    addresses = [each.address for each in far]
+    for each in node.interface.connections():
+        if each.getsockname()[1] == node.port and each.getpeername()[0] in addresses:
+            each.reset()
+    end = system.world.network.refuse([(address, node.address) for address in addresses], node.port)
+    return strike.lasts(f"resets and refuses the connections of {far}", end, node)
 
 
 # Disks.

@@ -48,6 +48,8 @@ _WEIGHTS: Final[dict[Effect, tuple[int, int]]] = {
     faults.partition: (6, 4),
     faults.abandon: (3, 8),
     faults.reset_connections: (2, 1),
+    faults.close_connections: (2, 1),
+    faults.refuse_connections: (3, 3),
     faults.power_failure: (4, 2),
     faults.shard_power_failure: (1, 0),
     faults.lost_files: (3, 0),
