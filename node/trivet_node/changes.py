@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import final
 
+from mypy_extensions import i64
+
 
 @final
 class Changes:
@@ -10,7 +12,9 @@ class Changes:
 
     def __init__(self) -> None:
         self.listener: Callable[[], None] | None = None
+        self.count: i64 = 0
 
     def report(self) -> None:
+        self.count += 1
         if self.listener is not None:
             self.listener()

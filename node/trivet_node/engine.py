@@ -71,6 +71,8 @@ from trivet_node.server.state import (
     CHECK_SUSPENDED,
     Server,
 )
+from trivet_node.server.synchronous import timing
+from trivet_node.server.synchronous.machine.held_replies import HeldReplies
 from trivet_node.server.synchronous.output_commit import let_pass, note_read
 from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors
@@ -114,6 +116,7 @@ class Engine:
         self.unfinished: deque[Client] = deque()
         self._prefetcher: Prefetcher = Prefetcher()
         self._recent_writes: RecentWrites = server.propagation.recent
+        self._held_replies: HeldReplies = server.held_replies
 
     def feed(self, client: Client, data: bytes) -> None:
         """Add bytes that a client has sent, and run every request that they complete."""
@@ -122,6 +125,9 @@ class Engine:
             self.server.memory.clients.activate(client)
         unpacked: i64 = len(self.server.keyspace.unpacked)
         if client.flags & PRIMARY != 0:
+            link = self.server.replication.primary_link
+            if link is not None and link.early and link.client is client:
+                data = link.take_early() + data
             client.parser.feed(data)
             self._apply_stream(client, data)
         elif client.flags & BLOCKED != 0 or client.parser.is_holding():
@@ -186,7 +192,9 @@ class Engine:
                         self._prefetch(client, arguments)
                         until_prefetch = _PREFETCHED_REQUESTS
                     command = self._recent_command if arguments[0] == self._recent_name else self._look_up(arguments)
-                    if self._recent_writes.has_unconfirmed and command is not None and command.reads_named_keys:
+                    # The members may also lack a part of the stream that is no write, such as a PING.
+                    may_hold = self._recent_writes.has_unconfirmed or self._held_replies.must_hold
+                    if may_hold and command is not None and command.reads_named_keys:
                         begin: i64 = len(client.reply)
                         self._dispatch(client, command, arguments)
                         note_read(self.server, client, command, arguments, begin)
@@ -443,6 +451,9 @@ class Engine:
         if self.server.shutdown.state == FINISHED:
             return False
         more = cron.tick(self.server, now_ms)
+        link = self.server.replication.primary_link
+        if link is not None and link.early and link.client is not None:
+            self.feed(link.client, b"")
         self.resume_released()
         self._pack_collections()
         if self.server.snapshots.must_be_replaced:
@@ -452,8 +463,7 @@ class Engine:
     def needs_ticks(self) -> bool:
         """Return whether a client is blocked, something can expire, or the memory of clients is limited."""
         server = self.server
-        if server.held_replies.is_on or server.config.replication_mode == "sync":
-            # Leases must be renewed, and a promotion waits for their end.
+        if timing.needs_ticks(server):
             return True
         has_timeouts = len(server.blocking) > 0 or len(server.sessions) > 0 or len(server.bookmarks.clients) > 0
         return has_timeouts or server.keyspace.has_expiry_times() or server.config.maxmemory_clients != 0

@@ -8,6 +8,7 @@ stream again from MULTI on.
 from typing import Final, final
 
 from trivet_node.clients.client import Client
+from trivet_wire.requests import ProtocolError, RequestParser
 
 CONNECT: Final = 0
 CONNECTING: Final = 1
@@ -15,6 +16,8 @@ HANDSHAKE: Final = 2
 TRANSFER: Final = 3
 CONNECTED: Final = 4
 
+# A busy replica leaves the stream in its socket when so much of it waits.
+_READ_AHEAD_MAX_BYTES: Final = 8 * 1024 * 1024
 _STATE_NAMES: Final = ["connect", "connecting", "handshake", "sync", "connected"]
 
 
@@ -43,9 +46,13 @@ class PrimaryLinkState:
         self.keeps_only_copy: bool = False
         # The primary has requested an acknowledgement.
         self.acknowledgement_due: bool = False
-        # The last offset that this node has acknowledged as a member, and the unanswered lease request; -1 for none.
+        # The last offset that this node has acknowledged as a member, or -1, and the unanswered lease request.
         self.stored_offset: int = -1
-        self.lease_asked_ms: int = -1
+        self.lease_request: list[bytes] | None = None
+        # What has arrived during a long command, and follows `_received`. The scanner has parsed both.
+        self.early: list[bytes] = []
+        self._scanner: RequestParser | None = None
+        self._is_scanner_lost: bool = False
         # The last offset that this node has reported as on disk.
         self.synced_offset: int = -1
         # Whether the commands that have arrived, and are not forwarded yet, contain a write.
@@ -71,7 +78,8 @@ class PrimaryLinkState:
         self.keeps_only_copy = False
         self.acknowledgement_due = False
         self.stored_offset = -1
-        self.lease_asked_ms = -1
+        self.lease_request = None
+        self.take_early()
         self._received = []
         self._forwarded = 0
         self._applied = 0
@@ -86,6 +94,7 @@ class PrimaryLinkState:
         self.earlier_contact_ms = self.contact_ms()
         self.client = None
         self.state = CONNECT
+        self.take_early()
 
     def has_had_stream(self) -> bool:
         """Return whether this node has followed a primary since it started or was a primary itself."""
@@ -98,6 +107,33 @@ class PrimaryLinkState:
     def receive(self, data: bytes) -> None:
         """Record received bytes, before the engine executes them."""
         self._received.append(data)
+
+    def may_read_ahead(self) -> bool:
+        size_bytes = self.held_bytes() + sum([len(data) for data in self.early])
+        return size_bytes < _READ_AHEAD_MAX_BYTES and not self._is_scanner_lost
+
+    def read_ahead(self, data: bytes) -> list[list[bytes]]:
+        """Keep bytes for take_early(), and return the requests that no earlier call has returned. None is applied.
+
+        The client's parser may be in use. So a second one begins at the first request that is not forwarded yet.
+        """
+        self.early.append(data)
+        if self._scanner is None:
+            self._scanner = RequestParser()
+            data = b"".join([*self._received, data])
+        self._scanner.feed(data)
+        requests: list[list[bytes]] = []
+        try:
+            while (request := self._scanner.next()) is not None:
+                requests.append(request)
+        except ProtocolError:
+            self._is_scanner_lost = True
+        return requests
+
+    def take_early(self) -> bytes:
+        data = b"".join(self.early)
+        self.early, self._scanner, self._is_scanner_lost = [], None, False
+        return data
 
     def set_applied(self, consumed: int) -> None:
         """Record that the first `consumed` bytes of this link are applied."""

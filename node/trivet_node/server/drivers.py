@@ -300,6 +300,20 @@ class SocketControl:
         """Answer the PINGs of sentinels while a command still runs, so that they do not regard this node as down."""
         raise NotImplementedError
 
+    def answer_primary(self) -> None:
+        """Grant the leases that the primary asks for while a command still runs."""
+
+    def close_now(self, client: Client) -> None:
+        """Close a connection before the end of the burst, without its output."""
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class CronControl:
+    """The timer of Engine.tick()."""
+
+    def tick_by(self, due_ms: int) -> None:
+        """Let the next tick come at this monotonic time at the latest."""
+
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class PrimaryLinkControl:
@@ -422,6 +436,7 @@ class Drivers:
         self.snapshots: SnapshotControl = SnapshotControl()
         self.aof: AofControl = AofControl()
         self.sockets: SocketControl = SocketControl()
+        self.cron: CronControl = CronControl()
         self.replaced_data: ReplacedDataControl = ReplacedDataControl()
         self.primary_link: PrimaryLinkControl = PrimaryLinkControl()
         self.in_sync: InSyncControl = InSyncControl()

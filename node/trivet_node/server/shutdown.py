@@ -35,7 +35,7 @@ from trivet_node.server.shutdown_state import (
     ShutdownState,
 )
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
-from trivet_node.server.synchronous import state_file
+from trivet_node.server.synchronous import leases, state_file
 from trivet_wire.units import MS_PER_S
 
 FAILED: Final = b"ERR Errors trying to SHUTDOWN. Check logs."
@@ -156,6 +156,7 @@ def _lagging(server: Server) -> list[Replica]:
 def _finish(server: Server) -> bool:
     """Write the final snapshot if needed, and end the node. Return False if the snapshot failed: the node continues."""
     _log_replicas(server)
+    _leave_primary(server)
     snapshots.stop_background_save(server)
     if not aof.finish(server, FORCE in server.shutdown.options) or not _save_if_needed(server):
         server.log.warning("Errors trying to shut down the server. Check the logs for more information.")
@@ -168,8 +169,16 @@ def _finish(server: Server) -> bool:
     server.shutdown.state = FINISHED
     # Other requests of the same burst must not run any more.
     pause.pause(server, BY_SHUTDOWN, EVERYTHING, NO_END_MS)
+    leases.give_up(server)
     server.drivers.process.end()
     return True
+
+
+def _leave_primary(server: Server) -> None:
+    """Close the link of a member, so that its primary does not wait for the final fsync and snapshot."""
+    link = server.role.link
+    if server.local_member.name and link is not None and link.client is not None:
+        server.drivers.sockets.close_now(link.client)
 
 
 def _save_if_needed(server: Server) -> bool:

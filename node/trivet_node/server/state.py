@@ -280,6 +280,8 @@ class Server:
             return
         if self.checks & CHECK_BUSY == 0:
             self.drivers.sockets.answer_sentinels()
+        if self.local_member.name:
+            self.drivers.sockets.answer_primary()
         if self.cluster is not None:
             self.drivers.cluster_bus.serve_while_busy()
 

@@ -66,7 +66,7 @@ class Node:
         drivers.in_sync = InSyncFile(host, config)
         drivers.migrate = self._migrate = MigrateConnections(host, tls)
         drivers.slot_migration = self._slot_migration = SlotMigrations(host, server, reactor, tls, background)
-        self._cron = Cron(process, engine, reactor, self._migrate, background, tls=tls.contexts)
+        drivers.cron = self._cron = Cron(process, engine, reactor, self._migrate, background, tls=tls.contexts)
         # None without cluster mode.
         self._cluster_bus: ClusterBus | None = None
         # How many tasks of drivers are scheduled, but have not begun.

@@ -9,8 +9,8 @@ Within a burst, all requests run before the first reply is sent. The replication
 the process is killed in between, no acknowledged write is lost. A script that exceeds `busy-reply-threshold` may never
 end, so the replies to the requests before it are sent then, in the same order.
 
-Only _poll() and answer_sentinels() read sockets, and only _flush() takes output. server/output.py decides what may
-leave.
+Only _poll(), answer_sentinels() and answer_primary() read sockets, and only _flush() takes output. server/output.py
+decides what may leave.
 """
 
 import contextlib
@@ -42,6 +42,8 @@ from trivet_node.server.connections.limits import connection_refusal, exceeds_ou
 from trivet_node.server.drivers import SocketControl
 from trivet_node.server.execution.tracking import send_broadcasts
 from trivet_node.server.failover.patience import client_to_notify, continue_period, end_period
+from trivet_node.server.state import CHECK_BUSY
+from trivet_node.server.synchronous.leases import grant_while_busy
 from trivet_node.shell.other_tasks import OtherTasks
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.addresses import host_and_port
@@ -70,6 +72,10 @@ _FLUSH_BYTES: Final = 4 * 1024 * 1024
 _CHUNK_BYTES: Final = 16 * 1024
 # Until a burst is this old, sentinels wait for the next one, which can answer all their requests.
 _LONG_WORK_US: Final = 50_000
+# Until a burst is this old, a lease request waits for the next one.
+_LEASE_DELAY_US: Final = 20_000
+# With TLS, one read returns one record.
+_READS_AHEAD_MAX: Final = 16
 _READ_EVENTS: Final = READABLE | BROKEN
 
 
@@ -256,6 +262,35 @@ class Reactor(SocketControl):
                     self._send_unsent(entry)
         finally:
             self._answers_sentinels = False
+
+    def answer_primary(self) -> None:
+        server = self.engine.server
+        link = server.role.link
+        entry = None if link is None or link.client is None else self._sockets.get(link.client.fd)
+        # Beside a script that exceeds busy-reply-threshold, bursts go on, but leave this link out.
+        is_early = 0 <= server.stopwatch.clock.lap_us() - self._burst_began_us < _LEASE_DELAY_US
+        if link is None or entry is None or (is_early and server.checks & CHECK_BUSY == 0):
+            return
+        # Errors leave the link open, because the running command may have come from it. The next burst closes it.
+        answer = b""
+        with contextlib.suppress(OSError):
+            for _ in range(_READS_AHEAD_MAX):
+                data = entry.sock.recv(_LONG_READ_BYTES) if link.may_read_ahead() else b""
+                if not data:
+                    break
+                server.stats.replication_input_bytes += len(data)
+                answer = grant_while_busy(server, link, data) or answer
+        if answer and not entry.unsent:
+            entry.add_unsent(answer)
+            with contextlib.suppress(OSError):
+                entry.remove_sent(entry.sock.send(answer))
+            if entry.unsent:
+                self._wake_for(entry)
+
+    def close_now(self, client: Client) -> None:
+        entry = self._sockets.get(client.fd)
+        if entry is not None:
+            self._close(entry)
 
     def _poll(self, wait_s: float, busy: Client | None) -> int:
         """Serve the ready sockets. Return how many sockets and unfinished clients were ready.

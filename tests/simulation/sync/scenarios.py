@@ -69,6 +69,8 @@ def promotion_beside_a_connected_primary(stage: Stage) -> None:
 
 def read_on_a_replaced_primary(stage: Stage) -> None:
     stage.run(DOWN_AFTER_MS)
+    # An idle primary lets its lease run out.
+    stage.read(stage.primary)
     stage.isolate(stage.primary)
     read_after_a_promotion(stage)
 

@@ -39,12 +39,12 @@ def test_the_only_member_stays_one_after_a_start_that_cannot_write_its_state_fil
 def test_a_crash_after_a_failed_sync_counts_as_a_power_failure(stage: Stage) -> None:
     replica = stage.replica
     before = stage.info(replica)["sync_data_id"]
+    stage.call(replica, "CONFIG", "SET", "rdb-key-save-delay", 10**6)
     replica.storage.sync_error = errno.EIO
     stage.write(stage.primary)
     assert stage.system.world.run_until(replica.server.aof.has_gap, REACTION_MS, every_ms=0.1)
     # The node can save its state file again, but its rewrite does not end.
     replica.storage.sync_error = 0
-    stage.call(replica, "CONFIG", "SET", "rdb-key-save-delay", 10**6)
     stage.reach(replica, "sync: a node has saved its state file")
     stage.restart(replica)
     assert stage.info(replica)["sync_data_id"] != before

@@ -40,7 +40,7 @@ from trivet_node.server.scripting.running import gateway_of
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_node.server.synchronous import handshake as sync_handshake
-from trivet_node.server.synchronous import output_commit
+from trivet_node.server.synchronous import leases, output_commit
 from trivet_node.server.synchronous.machine.in_sync_set import State
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
@@ -227,11 +227,11 @@ def replconf(server: Server, client: Client, arguments: list[bytes]) -> None:
             _handle_acknowledgement(server, client, value, arguments[index + 2 :])
             return
         if option == b"lease" and client.flags & PRIMARY != 0:
-            output_commit.lease_requested(
-                server, client, integer(value), to_text(b"".join(arguments[index + 3 : index + 4]))
-            )
+            output_commit.lease_requested(server, client, integer(value), arguments)
             if failover.HANDS_OVER in arguments:
                 synchronous.accept_invitation(server)
+            elif leases.GIVES_UP in arguments:
+                synchronous.forget_leases(server)
             return
         if option == b"in-sync":
             _answer_handshake(server, client, value)

@@ -2,6 +2,7 @@
 
 from trivet_node.clients.client import HAS_REFUSALS, PRIMARY, TRACKING, UNAUTHENTICATED, Client
 from trivet_node.server.state import Server
+from trivet_node.server.synchronous.timing import step_soon
 
 
 def add_client(server: Server, address: str, local_address: str) -> Client:
@@ -90,7 +91,9 @@ def _remove_replication_link(server: Server, client: Client) -> None:
     replication = server.replication
     replica = replication.replicas.remove(client)
     if replica is not None:
-        server.held_replies.acknowledgements.forget_link(replica)
+        server.held_replies.acknowledgements.forget_link(replica, server.monotonic_ms)
+        if replica.member:
+            step_soon(server)
         server.log.warning(f"Connection with replica {replica.name()} lost.")
         if not replication.replicas.connected:
             replication.no_replicas_since_ms = server.monotonic_ms

@@ -3,6 +3,7 @@
 from trivet_node.cluster import confirmation, slot_ledger
 from trivet_node.cluster.claims import abandoned_slots
 from trivet_node.cluster.claims.ownership import give_up
+from trivet_node.cluster.nodes import NEVER
 from trivet_node.cluster.slots import slots_in
 from trivet_node.cluster.state import ClusterState
 from trivet_node.server.slot_migration import imports
@@ -11,6 +12,8 @@ from trivet_node.server.state import CHECK_LOADING, Server
 
 def tick(server: Server, state: ClusterState) -> bool:
     """Return whether the cluster's state has changed, or has messages to send."""
+    if _needs_leases(server, state):
+        server.held_replies.want_leases()
     has_leases = server.held_replies.has_leases()
     has_changed = has_leases and _answer_claims(server, state)
     has_changed = _ask_for_agreements(server, state) or has_changed
@@ -19,6 +22,13 @@ def tick(server: Server, state: ClusterState) -> bool:
         abandoned_slots.has_asked_all(state, 0)
         return has_changed
     return _take_abandoned(server, state) or has_changed
+
+
+def _needs_leases(server: Server, state: ClusterState) -> bool:
+    """Return whether slots move or are contested. Only a primary that has its leases decides about them."""
+    table = state.table
+    is_moving = bool(server.slot_exports or server.slot_imports or table.migrating or table.importing)
+    return is_moving or table.spared != 0 or table.claimed_by_target != 0 or table.contested_epoch != NEVER
 
 
 def _ask_for_agreements(server: Server, state: ClusterState) -> bool:

@@ -26,7 +26,7 @@ from trivet_node.server.failover import failover, recovery, roles
 from trivet_node.server.persistence import aof, full_disk
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
-from trivet_node.server.synchronous import facts, output_commit, state_file
+from trivet_node.server.synchronous import facts, leases, output_commit, state_file
 from trivet_node.server.synchronous.machine import effects
 from trivet_node.server.synchronous.machine.effects import Action, Effect
 from trivet_node.server.synchronous.machine.in_sync_set import State, member_name
@@ -51,6 +51,7 @@ def start(server: Server, files: state_file.LoadedFiles) -> bool:
 def advance(server: Server) -> None:
     """Do all that follows from the present configuration, settings and acknowledgements."""
     machine = server.synchronous
+    machine.skip_step()
     _adopt_mode(server)
     may_act = server.checks & (CHECK_LOADING | CHECK_BUSY) == 0 and server.shutdown.state != FINISHED
     if may_act and machine.rests(server.config.replication_mode == "sync"):
@@ -68,6 +69,10 @@ def advance(server: Server) -> None:
         server.changes.report()
         _assert_rules(server)
     _push_requests(server)
+    if may_act:
+        machine.end_step(server.changes.count)
+        if (due_ms := machine.due_ms()) is not None:
+            server.drivers.cron.tick_by(due_ms)
 
 
 def receive_report(server: Server, client: Client, report: Report) -> None:
@@ -81,6 +86,7 @@ def receive_report(server: Server, client: Client, report: Report) -> None:
 def read_configuration(server: Server) -> None:
     """Ask a majority of the sentinels for versions that this node has missed."""
     server.synchronous.voting.proposer.read()
+    server.synchronous.skip_step()
     _push_requests(server)
 
 
@@ -109,6 +115,13 @@ def accept_invitation(server: Server) -> None:
         # would already send its clients away, and no node would take their writes.
         server.local_member.forget_leases()
         in_sync.request_promotion()
+        advance(server)
+
+
+def forget_leases(server: Server) -> None:
+    """Do not wait for the end of the granted leases: the primary at the other end of the link has given them up."""
+    if server.synchronous.in_sync.has_source():
+        server.local_member.forget_leases()
         advance(server)
 
 
@@ -223,8 +236,8 @@ def _carry_out(server: Server, effect: Effect) -> None:
             _change_primary(server, configuration)
         case effects.TakeRole(leads, has_members):
             _take_role(server, leads, has_members)
-        case effects.Acknowledge(name, lease_ms):
-            output_commit.acknowledge_as(server, name, lease_ms)
+        case effects.Acknowledge(name):
+            output_commit.acknowledge_as(server, name)
         case effects.Serve(awaited, timeout_ms):
             output_commit.serve(server, awaited, timeout_ms)
         case effects.Suspend(reason):
@@ -311,7 +324,8 @@ def _repeat_handshakes(server: Server) -> None:
     for replica in server.replication.replicas.with_handshakes():
         if replica.knows_who_leads:
             replica.knows_who_leads = False
-            server.close_client(replica.client, CLOSE_NOW)
+            if replica.client.flags & CLOSING == 0:
+                server.close_client(replica.client, CLOSE_NOW)
 
 
 def _abort_handover(server: Server) -> None:
@@ -333,6 +347,7 @@ _ACTIONS: Final[dict[Action, Callable[[Server], None]]] = {
     Action.FENCE: lambda server: server.local_member.fence(),
     Action.SAVE_STATE: state_file.save,
     Action.CLOSE_HELD: output_commit.close_held,
+    Action.GIVE_UP_LEASES: leases.give_up,
     Action.REPEAT_HANDSHAKES: _repeat_handshakes,
     Action.ABORT_HANDOVER: _abort_handover,
     Action.SWITCH_OFF: output_commit.switch_off,

@@ -30,6 +30,8 @@ def collect(server: Server) -> NodeFacts:
         has_diverged=replication.divergence != "",
         lacks_slots=lacks_slots(server),
         successor=replication.failover.member if is_primary and replication.failover.state == IN_PROGRESS else "",
+        waiting_ms=server.held_replies.waiting_ms(),
+        is_stopping=server.shutdown.is_waiting(),
     )
 
 

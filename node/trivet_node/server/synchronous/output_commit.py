@@ -7,12 +7,11 @@
     sort_output() let_pass()      which output of a client waits
     note_read()                   a read of keys without unconfirmed writes waits only for the leases
 
-Three messages on the replication link carry the protocol. None counts for the offset, and servers that do not know
-the first two read them as plain acknowledgements.
+A replica has two answers to the stream and to the requests of leases.py. Servers that do not know them read them as
+plain acknowledgements.
 
     REPLCONF ACK offset MEMBER name [ASKED time LEASE ms]     the replica's file has the offset; it grants a lease
     REPLCONF ACK offset FAILED name ASKED time LEASE ms       the replica cannot write its file, but grants a lease
-    REPLCONF LEASE time [SLOTS ledger]                        the primary asks a replica that has named itself
 """
 
 from typing import Final
@@ -22,7 +21,6 @@ from mypy_extensions import i64
 from trivet_node.clients.client import (
     CLOSE_AFTER_REPLY,
     CLOSE_NOW,
-    CLOSING,
     GATED,
     MONITOR,
     PRIMARY,
@@ -42,6 +40,8 @@ from trivet_node.server.replication import bookmarks
 from trivet_node.server.replication.offsets import count_offsets
 from trivet_node.server.slot_migration import slot_ledger
 from trivet_node.server.state import Server
+from trivet_node.server.synchronous import leases
+from trivet_node.server.synchronous.timing import step_soon
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.replies import RESP2, encode_command
 
@@ -111,12 +111,12 @@ def switch_off(server: Server) -> None:
         pause.release_clients(server)
 
 
-def acknowledge_as(server: Server, member: str, lease_ms: int) -> None:
-    """Acknowledge each burst to this node's primary as `member`, and grant leases of `lease_ms`."""
+def acknowledge_as(server: Server, member: str) -> None:
+    """Acknowledge each burst to this node's primary as `member`, and grant leases."""
     link = server.replication.primary_link
     if link is not None and member != server.local_member.name:
         link.stored_offset = -1
-    server.local_member.acknowledge_as(member, lease_ms)
+    server.local_member.acknowledge_as(member)
 
 
 def let_pass(client: Client, begin: i64) -> None:
@@ -168,9 +168,11 @@ def end_burst(server: Server) -> None:
     if not held.is_on:
         return
     _advance(server, server.aof.is_syncing and syncs_beside(server))
-    asked_ms = held.acknowledgements.take_lease_request(held.now_ms)
-    if asked_ms >= 0:
-        _request_leases(server, asked_ms)
+    held.note_lookups(server.keyspace.hits + server.keyspace.misses)
+    if len(server.blocking) != 0:
+        # A blocked client must soon learn that a member is silent (rule B7).
+        held.want_leases()
+    leases.request_if_due(server)
     if held.has_timed_out():
         _give_up(server)
     elif held.is_stalled and held.has_recovered():
@@ -190,6 +192,9 @@ def sort_output(server: Server, client: Client) -> None:
     if size == 0 and not is_unsafe:
         return
     must_wait = client.held_chunks != 0 or (is_unsafe and not _is_exempt(client))
+    if must_wait and not held.has_leases():
+        held.want_leases()
+        leases.request_if_due(server)
     client.flags |= GATED
     for chunk in reply.take_parts() if reply.is_large() else [reply.take()]:
         if must_wait:
@@ -203,11 +208,13 @@ def member_acknowledged(server: Server, replica: Replica, member: str, offset: i
     replication = server.replication
     held = server.held_replies
     if replica.member != member:
-        held.acknowledgements.forget_link(replica)
+        held.acknowledgements.forget_link(replica, server.monotonic_ms)
         replica.member = member
     is_following = replica.state == ONLINE and offset <= replication.history.offset
     if held.is_on and is_following and server.role.is_primary:
-        held.acknowledgements.receive(replica, offset, lease[0], lease[1], held.now_ms)
+        if member not in held.acknowledgements.progress:
+            step_soon(server)
+        held.acknowledgements.receive(replica, offset, lease[0], lease[1], server.monotonic_ms)
 
 
 def member_failed(server: Server, replica: Replica, member: str, lease: tuple[int, int]) -> None:
@@ -220,7 +227,7 @@ def member_failed(server: Server, replica: Replica, member: str, lease: tuple[in
             member_acknowledged(server, replica, member, progress.offset, lease)
 
 
-def lease_requested(server: Server, client: Client, asked_ms: int, ledger: str) -> None:
+def lease_requested(server: Server, client: Client, asked_ms: int, request: list[bytes]) -> None:
     """Handle REPLCONF LEASE, and remove it from the stream."""
     link = server.replication.primary_link
     if link is None or link.client is not client:
@@ -229,8 +236,8 @@ def lease_requested(server: Server, client: Client, asked_ms: int, ledger: str) 
         feed_stream(server, link.take_applied(), link.has_write)
     link.set_applied(client.parser.consumed())
     link.take_applied()
-    if slot_ledger.save(server, ledger):
-        link.lease_asked_ms = asked_ms
+    if slot_ledger.save(server, leases.ledger_of(request)):
+        link.lease_request = request if asked_ms >= 0 else None
 
 
 def _is_exempt(client: Client) -> bool:
@@ -294,34 +301,24 @@ def _give_up(server: Server) -> None:
     close_held(server)
 
 
-def _request_leases(server: Server, asked_ms: int) -> None:
-    request = [b"REPLCONF", b"LEASE", b"%d" % asked_ms]
-    if server.cluster is not None:
-        request += [b"SLOTS", server.cluster.state.table.ledger.encode()]
-    for replica in server.replication.replicas.connected:
-        if replica.member and replica.state == ONLINE and replica.client.flags & CLOSING == 0:
-            replica.client.reply.raw(encode_command(request))
-            server.mark_pending(replica.client)
-
-
 def _acknowledge(server: Server, link: PrimaryLinkState) -> None:
     replication = server.replication
     member = server.local_member
     client = link.client
     offset = replication.history.offset
-    if client is None or (offset == link.stored_offset and link.lease_asked_ms < 0):
+    lease_request = link.lease_request
+    if client is None or (offset == link.stored_offset and lease_request is None):
         return
     if replication.divergence:
         return
     is_stored = aof.store(server, member.syncs_each_burst)
-    if not is_stored and (link.lease_asked_ms < 0 or not server.aof.write_error() or server.aof.has_gap()):
+    if not is_stored and (lease_request is None or not server.aof.write_error() or server.aof.has_gap()):
         return
     request = [b"REPLCONF", b"ACK", b"%d" % offset, b"MEMBER" if is_stored else b"FAILED", member.name.encode()]
-    if link.lease_asked_ms >= 0:
-        member.grant_lease(server.stopwatch.clock.monotonic_ms())
-        request += [b"ASKED", b"%d" % link.lease_asked_ms, b"LEASE", b"%d" % member.lease_ms]
+    if lease_request is not None:
+        request += leases.grant(server, lease_request)
     if is_stored:
         link.stored_offset = offset
-    link.lease_asked_ms = -1
+    link.lease_request = None
     client.reply.raw(encode_command(request))
     server.mark_pending(client)

@@ -29,6 +29,9 @@ class NodeFacts:
     lacks_slots: bool
     # The name of the member that FAILOVER has asked to take over; empty if there is none.
     successor: str
+    # For how long the oldest output has been held.
+    waiting_ms: int = 0
+    is_stopping: bool = False
 
 
 class Action(Enum):
@@ -40,6 +43,8 @@ class Action(Enum):
     SAVE_STATE = auto()
     # Close the clients whose replies are held.
     CLOSE_HELD = auto()
+    # Tell the members that this node, which is suspended, needs their leases no more.
+    GIVE_UP_LEASES = auto()
     # Close the links of replicas whose handshake has told them whether this node leads, because that has changed.
     REPEAT_HANDSHAKES = auto()
     ABORT_HANDOVER = auto()
@@ -84,7 +89,6 @@ class Acknowledge:
     """Acknowledge each burst to the primary under this name, and grant leases."""
 
     name: str
-    lease_ms: int
 
 
 @attrs.frozen

@@ -27,7 +27,7 @@ from trivet_node.server.synchronous.machine.acknowledgements import Acknowledgem
 HELD_MAX_BYTES: Final = 8 * 1024 * 1024
 # The memory that one held reply needs beside its bytes.
 _REPLY_OVERHEAD_BYTES: Final = 128
-# advance() is called more often than this, unless the process is stopped or runs a long command.
+# While the node waits for a member, it calls advance() more often than this, unless it is stopped or runs a command.
 _ABSENCE_MS: Final = 150
 _TIMEOUT_MS: Final = 10_000
 # More than a round trip within a region, and an fsync of a spinning disk.
@@ -95,6 +95,7 @@ class HeldReplies:
         self._own_offset: int = -1
         self._shown_offset: int = 0
         self._has_unstreamed_effects: bool = False
+        self._lookups: i64 = 0
         self._changes: Changes = changes
 
     def switch_on(self, offset: int, now_ms: int) -> None:
@@ -120,6 +121,15 @@ class HeldReplies:
     def has_leases(self) -> bool:
         """Return whether no member could have replaced this primary at the last advance()."""
         return self.is_serving and self.now_ms < self.acknowledgements.lease_end_ms()
+
+    def want_leases(self) -> None:
+        self.acknowledgements.want_leases(self.now_ms)
+
+    def note_lookups(self, lookups: i64) -> None:
+        """Take the number of keys that commands have looked up. While it grows, the leases must not run out."""
+        if lookups != self._lookups:
+            self._lookups = lookups
+            self.want_leases()
 
     def suspend(self, reason: str) -> None:
         self.is_serving = self.may_read = False
@@ -159,6 +169,8 @@ class HeldReplies:
             self._open_batch().publications = self._publications
             self.held_bytes += sum([each.size_bytes() for each in self._publications])
             self._publications = []
+        if self._batches:
+            self.want_leases()
         stored = self.acknowledgements.stored_offset(self._own_offset)
         lease_end_ms = self.acknowledgements.lease_end_ms()
         self._shown_offset = max(self._shown_offset, stored)
@@ -213,8 +225,14 @@ class HeldReplies:
         return clients
 
     def silence_ms(self, member: str) -> int:
-        """Return how far a member is behind in time. Times in which this node did not run do not count."""
-        return max(0, self.now_ms - self.acknowledgements.progress[member].answered_ms)
+        """Return for how long a member has owed an answer. Times in which this node did not run do not count."""
+        return self.acknowledgements.progress[member].silence_ms(self.now_ms)
+
+    def longest_silence_ms(self) -> int:
+        longest_ms = 0
+        for progress in self.acknowledgements.progress.values():
+            longest_ms = max(longest_ms, progress.silence_ms(self.now_ms))
+        return longest_ms
 
     def has_all_acknowledged(self, member: str) -> bool:
         """Return whether a replica has granted a lease, and has stored every write that a client may have seen."""

@@ -25,6 +25,12 @@ from trivet_wire.record.messages import Member, Record, version_of
 
 # A member whose connection has closed is removed after this time, or after down-after if that is shorter.
 _RECONNECT_MS: Final = 500
+# It is removed sooner if a reply has waited this long. An idle shard whose nodes all stop keeps its members.
+_REPLY_WAIT_MS: Final = 20
+# The longest silence of a replica that may become a member.
+_KEEP_UP_MS: Final = 500
+# Each crash of a member delays the replies. So the primary begins to wait for one address only once in this time.
+_REJOIN_MS: Final = 2000
 # The target of a handover is silent because the primary has closed its connection, so down-after does not apply. It
 # has this time to win its vote, and then its removal aborts the handover. Sentinels wait for five seconds.
 _HANDOVER_MS: Final = 3000
@@ -73,6 +79,10 @@ class Facts:
     new_voters: Record | None = None
     # The member_name() of the replica that this primary has invited to take over, if any.
     successor: str = ""
+    now_ms: int = 0
+    # For how long the oldest output has been held, and min-replicas-to-write.
+    waiting_ms: int = 0
+    min_replicas: int = 0
 
 
 class InSyncSet:
@@ -90,6 +100,8 @@ class InSyncSet:
         # The node at the other end of this replica's link, if it has answered as the configured primary.
         self._source: Member | None = None
         self._joining: list[Member] = []
+        # When the primary has begun to wait for the replicas at these addresses, within the last _REJOIN_MS.
+        self._joined_ms: dict[str, int] = {}
         # The primary that this node was asked to replace.
         self._replaces: Member | None = None
         self._accepts_loss = False
@@ -128,6 +140,9 @@ class InSyncSet:
     def may_acknowledge(self) -> bool:
         decided = self.configuration
         return decided is not None and bool(decided.members) and self._source == decided.primary
+
+    def has_source(self) -> bool:
+        return self._source is not None
 
     def restore(self, myself: Member, configuration: Record | None, loaded_offset: int, is_candidate: bool) -> None:
         self.myself, self.configuration, self.loaded_offset = myself, configuration, loaded_offset
@@ -219,25 +234,28 @@ class InSyncSet:
             self.proposal = self.proposal or decided.successor(self.myself, decided.members)
         elif self.state is not State.LEADS:
             self.state = State.PROMOTING if facts.has_granted_lease else State.LEADS
-            self._joining = []
+            self._joining, self._joined_ms = [], {}
         else:
             self._update_joining(decided, facts)
             self.proposal = self.proposal or self._next_members(decided, facts)
 
     def _update_joining(self, decided: Record, facts: Facts) -> None:
         """Wait for the replicas that keep up. Without voters, the primary could not get rid of them again."""
+        recent = {address: at_ms for address, at_ms in self._joined_ms.items() if facts.now_ms - at_ms < _REJOIN_MS}
         self._joining = [
             peer.member
             for peer in facts.peers
             if facts.has_voters and peer.member not in decided.members and _keeps_up(peer, facts)
+            if peer.member in self._joining or peer.member.address not in recent
         ]
+        self._joined_ms = {one.address: facts.now_ms for one in self._joining} | recent
 
     def _next_members(self, decided: Record, facts: Facts) -> Record | None:
         if not facts.has_voters:
             return None
         if not facts.is_mode_on:
             return decided.successor(self.myself, ())
-        silent = [peer.member for peer in facts.peers if _is_silent(peer, facts)]
+        silent = [peer.member for peer in facts.peers if _is_silent(peer, facts, decided)]
         kept = [one for one in decided.members if one not in silent and not has_returned(one)]
         added = [peer.member for peer in facts.peers if peer.member in self._joining and peer.has_all_acknowledged]
         # A member can return at another address.
@@ -297,10 +315,16 @@ def has_returned(member: Member) -> bool:
 
 
 def _keeps_up(peer: Peer, facts: Facts) -> bool:
-    return peer.is_connected and peer.silence_ms < min(facts.down_after_ms // 2, _RECONNECT_MS)
+    return peer.is_connected and peer.silence_ms < min(facts.down_after_ms // 2, _KEEP_UP_MS)
 
 
-def _is_silent(peer: Peer, facts: Facts) -> bool:
+def may_reconnect(peer: Peer) -> bool:
+    return peer.has_disconnected and peer.silence_ms < _RECONNECT_MS
+
+
+def _is_silent(peer: Peer, facts: Facts, decided: Record) -> bool:
     if member_name(peer.member) == facts.successor:
         return peer.silence_ms >= _HANDOVER_MS
-    return peer.silence_ms >= facts.down_after_ms or (peer.has_disconnected and peer.silence_ms >= _RECONNECT_MS)
+    # With too few members left, the clients would get errors instead of late replies.
+    is_urgent = facts.waiting_ms >= _REPLY_WAIT_MS and len(decided.members) - 1 > facts.min_replicas
+    return peer.silence_ms >= facts.down_after_ms or (peer.has_disconnected and (is_urgent or not may_reconnect(peer)))

@@ -25,6 +25,7 @@ from typing import Final
 
 import attrs
 
+from trivet_node.server.synchronous.machine.acknowledgements import LEASE_MAX_MS
 from trivet_node.server.synchronous.machine.effects import (
     Acknowledge,
     Action,
@@ -39,13 +40,20 @@ from trivet_node.server.synchronous.machine.effects import (
 )
 from trivet_node.server.synchronous.machine.handshake import HandshakeMessage
 from trivet_node.server.synchronous.machine.identity import SavedState, new_member
-from trivet_node.server.synchronous.machine.in_sync_set import Facts, InSyncSet, State, has_returned, member_name
+from trivet_node.server.synchronous.machine.in_sync_set import (
+    Facts,
+    InSyncSet,
+    State,
+    has_returned,
+    may_reconnect,
+    member_name,
+)
 from trivet_node.server.synchronous.machine.voting import Voting
 from trivet_wire.host.steps import declare_step
 from trivet_wire.record.messages import Member, Record
 
-_LEASE_MIN_MS: Final = 150
-_LEASE_MAX_MS: Final = 250
+# While a member may connect again, the primary checks this often whether replies wait for it.
+_RECONNECT_POLL_MS: Final = 10
 # For how long commands wait on a primary that does not serve, before they get an error.
 _PATIENCE_MS: Final = 3000
 # Held replies wait for down-after, and this time more for the removal of a silent member.
@@ -94,6 +102,8 @@ class SyncMachine:
         self.is_first_start = False
         # The user has named no `replication-mode`, and the node has taken `sync` from its shard.
         self.is_mode_adopted = False
+        # The count of the node's changes at the last step, if that has left nothing to wait for. Otherwise -1.
+        self.settled_at = -1
 
     def restore(self, saved: SavedState, myself: Member, loaded_offset: int) -> None:
         """Go on from the state file."""
@@ -107,7 +117,7 @@ class SyncMachine:
     def start(self, now_ms: int, *, has_files: bool = True) -> None:
         """Begin after the data is loaded."""
         self.is_first_start = not has_files
-        self._earlier_leases_end_ms = now_ms + _LEASE_MAX_MS
+        self._earlier_leases_end_ms = now_ms + LEASE_MAX_MS
         self._changed_ms = now_ms
         self._was_serving = False
 
@@ -128,6 +138,31 @@ class SyncMachine:
 
     def observe(self, node: NodeFacts) -> None:
         self._node = node
+
+    def end_step(self, changes: int) -> None:
+        """Call this after effects(), with the count of the node's changes."""
+        in_sync, node = self.in_sync, self._node
+        is_waiting = self.voting.may_push() or in_sync.proposal is not None or bool(self.save_error or node.successor)
+        has_role = in_sync.state is (State.LEADS if node.is_primary else State.FOLLOWS)
+        are_peers_members = all(peer.is_connected and peer.member in in_sync.members() for peer in node.peers)
+        # The facts of a step lack the members for which the primary has only begun to wait in that step.
+        knows_peers = not node.is_primary or len(node.peers) == len(in_sync.waits_for())
+        self.settled_at = changes if has_role and are_peers_members and knows_peers and not is_waiting else -1
+
+    def skip_step(self) -> None:
+        self.settled_at = -1
+
+    def due_ms(self) -> int | None:
+        """Return the time of the next step, if clients may wait for it. Call this after effects()."""
+        in_sync, node = self.in_sync, self._node
+        if in_sync.proposal is not None:
+            return None
+        if in_sync.state is State.PROMOTING:
+            return max(self._leases_end_ms(), node.now_ms + 1)
+        return node.now_ms + _RECONNECT_POLL_MS if any(map(may_reconnect, node.peers)) else None
+
+    def _leases_end_ms(self) -> int:
+        return max(self._node.granted_until_ms, self._earlier_leases_end_ms)
 
     def saved(self, state: SavedState | None) -> None:
         self.saved_state = state
@@ -280,12 +315,15 @@ class SyncMachine:
             node.is_mode_on,
             self._down_after_ms,
             node.peers,
-            has_granted_lease=node.now_ms < max(node.granted_until_ms, self._earlier_leases_end_ms),
+            has_granted_lease=node.now_ms < self._leases_end_ms(),
             has_voters=voting.has_majority(),
             may_take_over=node.may_take_over,
             first=voting.first(in_sync.myself, self._random) if may_begin else None,
             new_voters=voting.wanted_voters(),
             successor=node.successor,
+            now_ms=node.now_ms,
+            waiting_ms=node.waiting_ms,
+            min_replicas=node.min_replicas,
         )
 
     def _first_obstacle(self, node: NodeFacts) -> str:
@@ -300,7 +338,7 @@ class SyncMachine:
         is_replaced = before in (State.LEADS, State.PROMOTING) and has_other_primary
         if self._node.is_primary and (in_sync.state is State.FOLLOWS or is_replaced):
             self._was_serving = False
-            yield from (Suspend(""), Action.CLOSE_HELD, Reach(_REPLACED))
+            yield from (Suspend(""), Action.CLOSE_HELD, Action.GIVE_UP_LEASES, Reach(_REPLACED))
         if in_sync.state is State.PROMOTING:
             yield Log("notice", "Asking the sentinels to record this node as the primary")
         elif in_sync.state is State.LEADS:
@@ -366,15 +404,14 @@ class SyncMachine:
         """Decide whether this replica acknowledges writes.
 
         A member does so even if its own setting is `async` already. An operator switches one node after the other, and
-        the primary would otherwise hold all replies until it has removed this member.
+        the primary would otherwise hold all replies until it has removed this member. A node that is about to
+        stop does not become a member, because the primary would then wait for it.
         """
-        in_sync = self.in_sync
-        is_willing = (self._node.is_mode_on or in_sync.is_member()) and not self.save_error
+        in_sync, node = self.in_sync, self._node
+        is_willing = ((node.is_mode_on and not node.is_stopping) or in_sync.is_member()) and not self.save_error
         if not (is_willing and in_sync.may_acknowledge()):
             return Action.FENCE
-        # A successor waits for the end of its lease. A lease below down-after is over before the failover begins.
-        lease_ms = min(max(self._down_after_ms // 2, _LEASE_MIN_MS), _LEASE_MAX_MS)
-        return Acknowledge(member_name(in_sync.myself), lease_ms)
+        return Acknowledge(member_name(in_sync.myself))
 
     def _replies_of_primary(self, serves_alone: bool) -> Effect:
         in_sync, node = self.in_sync, self._node

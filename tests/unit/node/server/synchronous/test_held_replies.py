@@ -24,7 +24,9 @@ class Primary:
         self.held.switch_on(self.offset, self.now_ms)
         self.serve()
         self.member = self.link("b")
-        self.answer(self.member)
+        # The primary asks a new link again at once.
+        for _ in range(2):
+            self.answer(self.member)
 
     def link(self, name):
         replica = Replica(self.node.connect().client)
@@ -46,6 +48,7 @@ class Primary:
     def answer(self, replica, offset=None, **burst):
         """Let a replica acknowledge, and answer a new lease request."""
         self.wait(50, **burst)
+        self.held.want_leases()
         asked_ms = self.acknowledgements.take_lease_request(self.now_ms)
         self.acknowledgements.receive(replica, offset or self.offset, asked_ms, LEASE_MS, self.now_ms)
         self.end_burst(**burst)
@@ -118,14 +121,14 @@ def test_the_primary_remembers_a_replica_that_is_no_member_for_as_long_as_it_is_
     primary.answer(replica)
     primary.serve()
     assert set(primary.acknowledgements.progress) == {"b", "c"}
-    primary.acknowledgements.forget_link(replica)
+    primary.acknowledgements.forget_link(replica, primary.now_ms)
     assert set(primary.acknowledgements.progress) == {"b"}
 
 
 def test_the_late_end_of_an_old_link_does_not_disconnect_a_member(primary):
     new_link = primary.link("b")
     primary.answer(new_link)
-    primary.acknowledgements.forget_link(primary.member)
+    primary.acknowledgements.forget_link(primary.member, primary.now_ms)
     assert primary.acknowledgements.progress["b"].replica is new_link
 
 
@@ -139,6 +142,8 @@ def test_output_does_not_time_out_while_it_waits_for_a_running_script(primary):
 
 def test_a_stall_ends_when_the_member_answers_again_although_it_is_still_behind(primary):
     primary.write()
+    primary.wait(50)
+    assert primary.acknowledgements.take_lease_request(primary.now_ms) >= 0
     primary.wait(TIMEOUT_MS)
     assert not primary.held.has_recovered()
     primary.answer(primary.member, offset=10)

@@ -25,7 +25,7 @@ class Pair:
         self.server = self.primary.server
         self.held = self.server.held_replies
         output_commit.serve(self.server, ["b"], TIMEOUT_MS)
-        output_commit.acknowledge_as(self.replica.server, "b", LEASE_MS)
+        output_commit.acknowledge_as(self.replica.server, "b")
         self.exchange()
         self.wait(100)
         self.exchange()
@@ -157,7 +157,7 @@ def test_only_the_files_of_members_count(pair, fault):
     if fault == "fence":
         pair.replica.server.local_member.fence()
     elif fault == "other data":
-        output_commit.acknowledge_as(pair.replica.server, "c", LEASE_MS)
+        output_commit.acknowledge_as(pair.replica.server, "c")
     else:
         node = pair.replica if fault.endswith("replica") else pair.primary
         node.host.aof_errors += [OSError("full")] * 100

@@ -1,0 +1,27 @@
+"""When the machine of synchronous replication needs a step, apart from the commands that call driver.advance().
+
+A step is interpreted, and wake-ups are most of the processor time of an idle node. So a settled shard has a step only
+after Server.changes has had a report, which happens at least once a second. An event or a deadline for which clients
+wait gets a tick of its own.
+"""
+
+from trivet_node.server.state import Server
+
+
+def is_step_due(server: Server) -> bool:
+    """Return whether a tick must call driver.advance()."""
+    return server.synchronous.settled_at != server.changes.count or server.held_replies.longest_silence_ms() > 0
+
+
+def needs_ticks(server: Server) -> bool:
+    """Return whether the mode is on, and has work that cannot wait for the rare ticks of an idle node."""
+    held = server.held_replies
+    if not held.is_on and server.config.replication_mode != "sync":
+        return False
+    return held.acknowledgements.are_leases_wanted(held.now_ms) or is_step_due(server) or server.shutdown.is_waiting()
+
+
+def step_soon(server: Server) -> None:
+    """Let a step follow the running burst, because of an event that the machine must learn of."""
+    server.changes.report()
+    server.drivers.cron.tick_by(server.monotonic_ms)

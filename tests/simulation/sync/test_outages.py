@@ -1,0 +1,201 @@
+"""For how long clients wait after a stop or a crash, and how a shard treats its leases while it is busy or idle."""
+
+import itertools
+
+import pytest
+
+from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, SLOT, Stage, leads
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
+
+pytestmark = pytest.mark.long
+
+LEASE_MS = 150
+ENDLESS_SCRIPT = "while true do end"
+
+
+class Caller:
+    """Sends a request every 5 ms, to the first node of the first shard that accepts it."""
+
+    def __init__(self, stage: Stage, *request: str) -> None:
+        self.system, self.request = stage.system, request
+        self.successes_ms = [self.system.world.now_ms]
+        self.system.operator.begin(self._run())
+        stage.run(5 * REPLY_MS)
+
+    async def _run(self) -> None:
+        while True:
+            for node in self.system.shards[0]:
+                if node.is_running and isinstance(await self.system.operator.call(node, *self.request), bytes):
+                    self.successes_ms.append(self.system.world.now_ms)
+                    break
+            await self.system.operator.sleep(5)
+
+    def gaps_ms(self) -> list[float]:
+        return [end - begin for begin, end in itertools.pairwise([*self.successes_ms, self.system.world.now_ms])]
+
+
+def count(stage: Stage, text: str) -> int:
+    return sum(text in line.text for line in stage.system.world.timeline)
+
+
+def hand_over(stage: Stage) -> None:
+    if stage.system.shape.shards:
+        stage.ask(stage.replica, "CLUSTER", "FAILOVER")
+    else:
+        stage.ask(stage.primary, "FAILOVER")
+
+
+def begin_script(stage: Stage) -> None:
+    stage.replica.script_ms = 2
+    stage.ask(stage.replica, "EVAL_RO", ENDLESS_SCRIPT, 0, limit_ms=10 * DOWN_AFTER_MS)
+
+
+FAULTS = {
+    "crash of the replica": lambda stage: stage.replica.kill(),
+    "stop of the replica": lambda stage: stage.replica.terminate(),
+    "stop of the primary": lambda stage: stage.primary.terminate(),
+    "handover": hand_over,
+}
+
+
+@pytest.mark.parametrize("shards", [0, 1])
+@pytest.mark.parametrize("fault", FAULTS)
+def test_writes_go_on_at_once(simulate, fault: str, shards: int) -> None:
+    stage = Stage(simulate(Deployment(shards, settings={"shutdown-on-sigterm": "failover"})))
+    stage.run(DOWN_AFTER_MS)
+    writer = Caller(stage, "SET", "b", "1")
+    additions = count(stage, "has added a member")
+    FAULTS[fault](stage)
+    stage.run(DOWN_AFTER_MS)
+    assert leads(stage.primary if "replica" in fault else stage.replica)
+    assert max(writer.gaps_ms()) < 70
+    assert count(stage, "has added a member") - additions == (fault == "handover")
+
+
+def test_a_replica_leaves_before_its_final_snapshot(simulate) -> None:
+    stage = Stage(simulate(Deployment()))
+    writer = Caller(stage, "SET", "b", "1")
+    stage.replica.storage.sync_ms = 200
+    stage.ask(stage.replica, "SHUTDOWN", "SAVE")
+    stage.expect(lambda: not stage.replica.is_running, "the end of the replica")
+    assert max(writer.gaps_ms()) < 300
+
+
+def test_a_successor_serves_at_the_end_of_its_lease(simulate) -> None:
+    stage = Stage(simulate(Deployment()))
+    stage.run(DOWN_AFTER_MS)
+    stage.read(stage.primary)
+    stage.isolate(stage.primary)
+    clock, end_ms = stage.replica.server.stopwatch.clock, stage.replica.server.local_member.granted_until_ms
+    assert LEASE_MS / 2 < end_ms - clock.monotonic_ms() < LEASE_MS
+    stage.promote(stage.replica)
+    assert 0 <= clock.monotonic_ms() - end_ms < 10
+
+
+def test_a_primary_that_ends_gives_up_its_leases(simulate) -> None:
+    stage = Stage(simulate(Deployment()))
+    stage.run(DOWN_AFTER_MS)
+    stage.read(stage.primary)
+    began_ms = stage.system.world.now_ms
+    stage.call(stage.primary, "SHUTDOWN")
+    stage.promote(stage.replica)
+    assert stage.system.world.now_ms - began_ms < LEASE_MS / 2
+    stage.check()
+
+
+@pytest.mark.parametrize("min_replicas", [0, 1])
+def test_a_member_may_restart_if_its_removal_would_help_no_client(simulate, min_replicas: int) -> None:
+    stage = Stage(simulate(Deployment(settings={"min-replicas-to-write": min_replicas})))
+    stage.replica.kill()
+    write = stage.append(stage.primary) if min_replicas else None
+    stage.run(10 * REPLY_MS)
+    stage.replica.start()
+    stage.run(REACTION_MS)
+    assert not stage.has_logged("has removed a member")
+    assert write is None or write.succeeded
+
+
+def test_a_member_that_crashes_again_and_again_seldom_delays_writes(simulate) -> None:
+    stage = Stage(simulate(Deployment()))
+    writer = Caller(stage, "SET", "b", "1")
+    for _ in range(15):
+        stage.replica.kill()
+        stage.run(50)
+        stage.replica.start()
+        stage.run(150)
+    assert sum(gap for gap in writer.gaps_ms() if gap > REPLY_MS) < 150
+    stage.expect(lambda: stage.info(stage.primary)["sync_members"] == "2", "the member", 2 * REACTION_MS)
+
+
+@pytest.mark.parametrize("has_write", [False, True])
+@pytest.mark.parametrize("shards", [0, 1])
+def test_a_busy_replica_grants_leases(simulate, shards: int, has_write: bool) -> None:
+    stage = Stage(simulate(Deployment(shards, settings={"busy-reply-threshold": 300})))
+    stage.call(stage.primary, "SET", "other", "1")
+    reader = Caller(stage, "GET", "other")
+    begin_script(stage)
+    stage.run(REPLY_MS)
+    write = stage.append(stage.primary) if has_write else None
+    stage.run(DOWN_AFTER_MS * 2 // 3)
+    assert max(reader.gaps_ms()) < REPLY_MS
+    assert write is None or not write.succeeded
+    assert stage.call(stage.replica, "SCRIPT", "KILL") == b"OK"
+    stage.run(REPLY_MS)
+    assert write is None or write.succeeded
+    assert not stage.has_logged("has removed a member")
+    stage.read_after_failover()
+    stage.check()
+
+
+def test_a_replica_that_stays_busy_is_removed(simulate) -> None:
+    stage = Stage(simulate(Deployment()))
+    begin_script(stage)
+    stage.run(REPLY_MS)
+    write = stage.append(stage.primary)
+    stage.run(DOWN_AFTER_MS + 300)
+    assert write.succeeded
+    assert stage.info(stage.primary)["sync_members"] == "1"
+
+
+def test_a_busy_replica_confirms_no_new_ledger(simulate) -> None:
+    stage = Stage(simulate(Deployment(2)))
+    stage.call(stage.primary, "SET", "{b}other", "1")
+    reader = Caller(stage, "GET", "{b}other")
+    begin_script(stage)
+    stage.run(REPLY_MS)
+    stage.ask(stage.primary, "CLUSTER", "SETSLOT", SLOT + 1, "MIGRATING", stage.system.shards[1][0].state.myself.id)
+    stage.run(DOWN_AFTER_MS // 2)
+    assert stage.primary.state.table.ledger != stage.replica.state.table.ledger
+    assert max(reader.gaps_ms()) > DOWN_AFTER_MS // 3
+
+
+def test_a_distant_member_grants_longer_leases(simulate) -> None:
+    stage = Stage(simulate(Deployment()))
+    stage.system.world.network.delay(stage.replica.address, 70)
+    Caller(stage, "GET", "b")
+    stage.run(DOWN_AFTER_MS)
+    stage.expect(stage.primary.server.held_replies.has_leases, "a lease", DOWN_AFTER_MS)
+
+
+@pytest.mark.parametrize("shards", [0, 1])
+def test_an_idle_primary_asks_for_a_lease_once_a_second(simulate, shards: int) -> None:
+    stage = Stage(simulate(Deployment(shards)))
+    stage.run(REACTION_MS)
+    ends_ms = set()
+    for _ in range(100):
+        stage.run(50)
+        ends_ms.add(stage.replica.server.local_member.granted_until_ms)
+    assert 4 <= len(ends_ms) <= 6
+    for request in [("DBSIZE",), ("GET", "b")] * 3:
+        stage.run(1300)
+        began_ms = stage.system.world.now_ms
+        stage.call(stage.primary, *request)
+        assert stage.system.world.now_ms - began_ms < REPLY_MS
+
+
+def test_an_idle_primary_removes_a_silent_member(simulate) -> None:
+    stage = Stage(simulate(Deployment()))
+    stage.run(REACTION_MS)
+    stage.replica.pause()
+    stage.run(DOWN_AFTER_MS + 1500)
+    assert stage.info(stage.primary)["sync_members"] == "1"
