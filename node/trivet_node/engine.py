@@ -193,7 +193,8 @@ class Engine:
                         until_prefetch = _PREFETCHED_REQUESTS
                     command = self._recent_command if arguments[0] == self._recent_name else self._look_up(arguments)
                     # The members may also lack a part of the stream that is no write, such as a PING.
-                    may_hold = self._recent_writes.has_unconfirmed or self._held_replies.must_hold
+                    recent = self._recent_writes
+                    may_hold = recent.is_on and (recent.has_unconfirmed or self._held_replies.must_hold)
                     if may_hold and command is not None and command.reads_named_keys:
                         begin: i64 = len(client.reply)
                         self._dispatch(client, command, arguments)

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.long
 
 # Shorter than down-after-milliseconds, and longer than a probe and a lease together.
 BRIEFLY_MS = DOWN_AFTER_MS * 3 // 4
-DECIDED = "sync: a new primary waits for its leases to end"
+DECIDED = "sync: a node knows a new configuration"
 
 
 @pytest.fixture
