@@ -308,16 +308,20 @@ def test_the_successor_serves_before_the_former_primary_refuses_a_write(simulate
     assert new.is_primary
 
 
-def test_the_primary_serves_again_if_the_invited_member_dies(simulate):
+@pytest.mark.parametrize(
+    ("death", "limit_ms", "reason"),
+    [("kill", 1000, "Failover manually aborted"), ("lose_power", 3500, "The sentinels have not recorded the target")],
+)
+def test_the_primary_serves_again_if_the_invited_member_dies(simulate, death, limit_ms, reason):
     system = simulate(SYNCHRONOUS_PAIR)
     primary, replica = system.nodes
     system.world.network.delay(replica.address, 100)
     request_failover(system, primary)
     system.expect(lambda: logged_at(primary, "is synced, failing over"), "the invitation")
-    replica.kill()
+    getattr(replica, death)()
     writer = Counter(system, primary)
-    system.world.run(3500)
-    assert logged_at(primary, "The sentinels have not recorded the target")
+    system.world.run(limit_ms)
+    assert logged_at(primary, reason)
     assert writer.acknowledged
     assert not writer.has_ended
 
