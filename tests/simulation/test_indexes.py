@@ -60,6 +60,7 @@ def test_a_successor_and_the_returned_primary_find_all_documents(simulate, mode)
     assert system.call(replica, *BY_ALIAS) == [20]
     primary.kill()
     system.wait_until_whole(without=frozenset([primary]))
+    system.world.run(500)
     assert system.call(replica, *BY_ALIAS) == [19]
     demand(system, replica, "FT.ALTER", "docs", "SCHEMA", "ADD", "n", "NUMERIC")
     system.call(replica, "HSET", "doc:new", "tag", "red", "n", 5)
