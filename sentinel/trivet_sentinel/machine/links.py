@@ -31,6 +31,8 @@ PROBE_PATIENCE_MS: Final = 150
 # Every subscription gets our own hello messages. After three missing ones, but not before this time, it is replaced.
 SUBSCRIPTION_SILENCE_MS: Final = 6000
 PENDING_MAX: Final = 100
+# A synchronous primary gets this many PINGs within down-after. They are much of the processor time of an idle cluster.
+_OFTEN_PINGS: Final = 10
 _OFTEN_PENDING_MAX: Final = 10
 _DURATION_DIGITS_MAX: Final = 18
 # Requests that are due within this time of each other are sent in one step, so that the process wakes up less often.
@@ -71,7 +73,7 @@ def maintain(sentinel: Sentinel, group: Group, instance: Instance, *, is_synchro
     _replace_if_silent(sentinel, link, group.settings.down_after_ms)
     period_ms = ping_period_ms(sentinel, group.settings.down_after_ms)
     if is_synchronous and instance is group.primary and len(link.pending) < _OFTEN_PENDING_MAX:
-        period_ms = min(period_ms, PING_PERIOD_MIN_MS)
+        period_ms = min(period_ms, max(PING_PERIOD_MIN_MS, group.settings.down_after_ms // _OFTEN_PINGS))
     _ping_if_due(sentinel, link, period_ms)
     if isinstance(instance, Node) and instance.subscription is not None and link.is_open:
         open_if_due(sentinel, instance.subscription)

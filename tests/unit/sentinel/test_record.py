@@ -182,6 +182,14 @@ def test_a_silent_primary_is_down_soon_after_down_after(harness: SentinelHarness
     assert harness.event_count("+sdown master") == 1
 
 
+def test_the_primary_gets_ten_pings_within_down_after(harness: SentinelHarness) -> None:
+    harness.command("SENTINEL", "SET", "m", "down-after-milliseconds", "4000")
+    link = harness.sentinel.groups["m"].primary.link
+    before = len(harness.sent(link, "PING"))
+    harness.run(4000)
+    assert 9 <= len(harness.sent(link, "PING")) - before <= 12
+
+
 def test_a_primary_without_its_files_is_down(harness: SentinelHarness) -> None:
     harness.info[PRIMARY.host]["sync_node_id"] = "new"
     harness.run(1500)
