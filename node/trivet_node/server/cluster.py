@@ -66,7 +66,6 @@ from trivet_node.server.replication import replaced_data
 from trivet_node.server.slot_migration import claims, exports, fencing, imports
 from trivet_node.server.state import CHECK_AOF, CHECK_DISK, CHECK_LOADING, Server
 from trivet_node.server.synchronous.machine.held_replies import Publication
-from trivet_node.server.synchronous.timing import step_soon
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.places import HOST_ID, ZONE, published_name
 from trivet_wire.pushes import HELLO_CHANNEL
@@ -527,7 +526,7 @@ def _apply(server: Server, effect: ServerEffect) -> None:
             _drop_slots(server, outdated_slots(server.cluster.state))
     elif isinstance(effect, RequestPromotion):
         server.synchronous.in_sync.request_promotion()
-        step_soon(server)
+        server.tick_soon()
     elif isinstance(effect, PauseWrites):
         _pause_writes(server)
     elif isinstance(effect, DeleteSlotKeys):

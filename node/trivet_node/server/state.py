@@ -250,6 +250,11 @@ class Server:
         self.stats.count_error(error)
         self.blocking.release(wait, size)
 
+    def tick_soon(self) -> None:
+        """Let a tick follow the running burst, with a step of synchronous replication."""
+        self.changes.report()
+        self.drivers.cron.tick_by(self.monotonic_ms)
+
     def stay_alive(self) -> None:
         """Answer other nodes and sentinels if that is due, because they regard a silent node as failed.
 

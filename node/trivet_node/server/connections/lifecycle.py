@@ -2,7 +2,6 @@
 
 from trivet_node.clients.client import HAS_REFUSALS, PRIMARY, TRACKING, UNAUTHENTICATED, Client
 from trivet_node.server.state import Server
-from trivet_node.server.synchronous.timing import step_soon
 
 
 def add_client(server: Server, address: str, local_address: str) -> Client:
@@ -93,7 +92,7 @@ def _remove_replication_link(server: Server, client: Client) -> None:
     if replica is not None:
         server.held_replies.acknowledgements.forget_link(replica, server.monotonic_ms)
         if replica.member:
-            step_soon(server)
+            server.tick_soon()
         server.log.warning(f"Connection with replica {replica.name()} lost.")
         if not replication.replicas.connected:
             replication.no_replicas_since_ms = server.monotonic_ms

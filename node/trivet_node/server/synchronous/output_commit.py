@@ -41,7 +41,6 @@ from trivet_node.server.replication.offsets import count_offsets
 from trivet_node.server.slot_migration import slot_ledger
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import leases
-from trivet_node.server.synchronous.timing import step_soon
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.replies import RESP2, encode_command
 
@@ -213,7 +212,7 @@ def member_acknowledged(server: Server, replica: Replica, member: str, offset: i
     is_following = replica.state == ONLINE and offset <= replication.history.offset
     if held.is_on and is_following and server.role.is_primary:
         if member not in held.acknowledgements.progress:
-            step_soon(server)
+            server.tick_soon()
         held.acknowledgements.receive(replica, offset, lease[0], lease[1], server.monotonic_ms)
 
 

@@ -2,7 +2,7 @@
 
 A step is interpreted, and wake-ups are most of the processor time of an idle node. So a settled shard has a step only
 after Server.changes has had a report, which happens at least once a second. An event or a deadline for which clients
-wait gets a tick of its own.
+wait gets a tick of its own, by Server.tick_soon() or SyncMachine.due_ms().
 """
 
 from trivet_node.server.state import Server
@@ -19,9 +19,3 @@ def needs_ticks(server: Server) -> bool:
     if not held.is_on and server.config.replication_mode != "sync":
         return False
     return held.acknowledgements.are_leases_wanted(held.now_ms) or is_step_due(server) or server.shutdown.is_waiting()
-
-
-def step_soon(server: Server) -> None:
-    """Let a step follow the running burst, because of an event that the machine must learn of."""
-    server.changes.report()
-    server.drivers.cron.tick_by(server.monotonic_ms)
