@@ -135,7 +135,8 @@ def refuse_connections(strike: Strike) -> bool:
     if system.mode != "sync":
         return False
     some = random.sample(system.sentinels, random.randint(1, len(system.sentinels)))
-    far: list[Machine] = random.choice(([*some], [*system.sentinels], system.others(node)))
+    choices: list[list[Machine]] = [[*some], [*system.sentinels], system.others(node)]
+    far = random.choice(choices)
     addresses = [each.address for each in far]
     for each in node.interface.connections():
         if each.getsockname()[1] == node.port and each.getpeername()[0] in addresses:
