@@ -6,15 +6,25 @@ import tempfile
 import time
 from pathlib import Path
 
+from tests.crashes.cluster import kill_in_cluster
 from tests.crashes.kills import kill_alone, kill_primary
 
 
 def main() -> int:
     """Run the command line."""
     parser = argparse.ArgumentParser(description="Kill nodes while clients write, and check which writes are left.")
-    parser.add_argument("--kills", type=int, default=200, help="for each policy of appendfsync (default: 200)")
+    parser.add_argument(
+        "--kills", type=int, default=200, help="in the cluster, and for each appendfsync (default: 200)"
+    )
+    parser.add_argument("--only-cluster", action="store_true", help="only the cluster with the defaults of trivet up")
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
+    started_s = time.monotonic()
+    operations = kill_in_cluster(options.kills, options.seed)
+    counts = f"{len(operations)} operations, of which {sum(not each.succeeded for each in operations)} failed"
+    print(f"cluster: {options.kills} kills, {counts}, {_since(started_s)}", flush=True)
+    if options.only_cluster:
+        return 0
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         for policy in ("always", "everysec"):
