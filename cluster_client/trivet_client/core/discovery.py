@@ -1,7 +1,7 @@
 """Decides when to fetch the topology, and whom to ask.
 
 A search starts after request(), and regularly to find new replicas. While a shard is not well, the client
-searches twenty times a second at first, and four times a second after five seconds.
+searches fifty times a second at first, twenty times after a second, and four times a second after five seconds.
 
 A search asks the servers in random order, the user's sentinels before others, and suspect ones last. It asks the next
 one as soon as one has failed, or is STAGGER_S late, but still accepts late answers. So a dead server costs a moment.
@@ -26,6 +26,8 @@ from trivet_client.topology import EMPTY, Topology
 from trivet_wire.addresses import Address
 
 REFRESH_PAUSE_S: Final = 0.05
+# A synchronous failover takes a fifth of a second, and no node tells a client of its end.
+_SHORTEST_PAUSE_S: Final = 0.02
 _LONGEST_PAUSE_S: Final = 0.25
 STAGGER_S: Final = 0.1
 # Sentinels that were set up anew count their epochs from 0. So an older epoch is accepted if all sentinels have one, or
@@ -36,7 +38,7 @@ _OLDER_EPOCH: Final = NoAnswer("it does not know the latest failover")
 
 def search_pause_s(outage_s: float) -> float:
     """Return the pause between searches. It makes a long outage at most a twentieth longer."""
-    return min(max(REFRESH_PAUSE_S, outage_s / 20), _LONGEST_PAUSE_S)
+    return min(max(_SHORTEST_PAUSE_S, outage_s / 20), _LONGEST_PAUSE_S)
 
 
 @define(eq=False, repr=False)
@@ -59,6 +61,7 @@ class Discovery:
     # The pause before the requested search. It is infinite without a request.
     _pause_s: float = math.inf
     _ended_at: float = -math.inf
+    _wants_tick_at: float = math.inf
     _asked_at: float = 0.0
     _expected_at: float = 0.0
     _unasked: list[Address] = Factory(list)
@@ -75,6 +78,11 @@ class Discovery:
             self._pause_s = pause_s
             self._host.tick_by(self._next_step_at())
 
+    def hurry(self, outage_s: float) -> None:
+        """Call this in each tick while calls wait for a new primary. It asks for a search, and for the next tick."""
+        self.request(pause_s := search_pause_s(outage_s))
+        self._wants_tick_at = min(self._wants_tick_at, self._host.now() + pause_s)
+
     def tick(self, now: float) -> float:
         """Return the time of the next tick."""
         if now >= self._next_step_at():
@@ -85,7 +93,8 @@ class Discovery:
             else:
                 self._failures |= {link.address: TimeoutError("no reply in time") for link in self._asked.values()}
                 self._conclude()
-        return self._next_step_at()
+        wants_tick_at, self._wants_tick_at = self._wants_tick_at, math.inf
+        return min(wants_tick_at, self._next_step_at())
 
     def stop(self) -> None:
         """Give up the running search."""

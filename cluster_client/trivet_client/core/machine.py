@@ -124,6 +124,9 @@ class Machine:
         times.append(self.shards.tick(now))
         if self.nodes.has_slow_node(now, besides=self.shards.troubled):
             self.discovery.request()
+        for node in self.nodes.vanished(now, besides=self.shards.troubled):
+            if node.address in self.router.fetched.primaries:
+                self.discovery.hurry(now - node.failed_at)
         times.append(self._tick_parked(now))
         times += [job.tick(now) for job in list(self.jobs) if not job.is_done]
         times.append(self.discovery.tick(now))
@@ -208,6 +211,7 @@ class Machine:
             for shard, slot in first_slots(former).items():
                 if shard.primary not in topology.primaries:
                     self.shards.await_last_replies(shard.primary, slot)
+                    self.nodes.at(shard.primary).stop_reconnecting()
         is_rejected = topology is EMPTY and isinstance(self.discovery.failure, ConnectionRejected)
         jobs = [*self.jobs, *(self.parked if is_rejected else ())]
         # Calls may wait for a node that only a redirection had named.

@@ -124,6 +124,10 @@ class Node:
     def is_slow(self, now: float) -> bool:
         return any(link.late_s(now) >= SUSPECT_AFTER_S for link in self.links)
 
+    def has_vanished(self, now: float) -> bool:
+        """Return whether a link has failed and the next one is late, as when a container was killed."""
+        return self._is_failing and any(not link.is_ready and link.late_s(now) > 0 for link in self.links)
+
     def serves_reads(self, now: float) -> bool:
         link = self._shared.get(True)
         return link is not None and link.is_ready and not link.is_silent(now)
@@ -215,6 +219,11 @@ class Node:
         waiting, self._waiting = self._waiting, {}
         for link in [*waiting, *(self.links if links is None else links)]:
             link.close(failure)
+
+    def stop_reconnecting(self) -> None:
+        """Let the calls that wait for a new link to a failed server choose again. None of them was sent."""
+        if self._is_failing:
+            self.close(ConnectionError("the node has failed"), [link for link in self.links if not link.is_ready])
 
     def send_heartbeat(self, now: float, period_s: float = HEARTBEAT_S) -> None:
         """Send a heartbeat, unless one is under way or was sent within `period_s`."""
@@ -378,6 +387,9 @@ class Nodes:
 
     def has_slow_node(self, now: float, besides: Container[Address]) -> bool:
         return any(node.is_listed and node.is_slow(now) and each not in besides for each, node in self._nodes.items())
+
+    def vanished(self, now: float, besides: Container[Address]) -> list[Node]:
+        return [node for node in self._nodes.values() if node.has_vanished(now) and node.address not in besides]
 
     def silent_links(self, now: float) -> list[Link]:
         return [link for node in self._nodes.values() if (link := node.plain_link) and link.is_silent(now)]

@@ -20,7 +20,7 @@ from trivet_wire.addresses import Address, parse_address
 from trivet_wire.reply_reader import ErrorReply
 
 BACKOFF_FIRST_S: Final = 0.008
-# A failover takes a second or two. Ten or twenty retries a second detect its end soon, with little load.
+# Ten or twenty retries a second find a restarted server soon, with little load. `discovery` finds a new primary.
 BACKOFF_MAX_S: Final = 0.1
 # After this many redirections of a call, wait: two nodes may redirect to each other.
 REDIRECTIONS_AT_ONCE: Final = 5

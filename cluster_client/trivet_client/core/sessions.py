@@ -203,12 +203,12 @@ class Resumption(Job):
         if not self.waiting or self._strangers.issuperset(candidates):
             self._settle(self._session.sent, ())
             return math.inf
-        machine.discovery.request(search_pause_s(now - self._started_at))
+        machine.discovery.hurry(now - self._started_at)
         for address in candidates:
             is_due = address not in self._asked and now >= self._next_at.get(address, now)
             if is_due and address not in machine.router.fetched.failed:
                 self._ask(address)
-        return now + TICK_S
+        return min([now + TICK_S, *(due_at for due_at in self._next_at.values() if due_at > now)])
 
     def search_ended(self, has_changed: bool) -> None:
         if has_changed:
@@ -263,7 +263,9 @@ class Resumption(Job):
                 self._next_at[link.address] = self.machine.host.now() + _STRANGER_PAUSE_S
             case _:
                 self._strangers.discard(link.address)
-                self._next_at[link.address] = self.machine.host.now() + TICK_S
+                now = self.machine.host.now()
+                self._next_at[link.address] = now + search_pause_s(now - self._started_at)
+                self.machine.host.tick_by(self._next_at[link.address])
 
     def _settle(self, last: int, receipts: Sequence[bytes | None]) -> None:
         for exchange in self.waiting:

@@ -28,7 +28,7 @@ from attrs import define
 
 from trivet_client.arguments import pack_command
 from trivet_client.core.calls import RETRY_CODES, Call, Decision
-from trivet_client.core.discovery import Discovery, search_pause_s
+from trivet_client.core.discovery import Discovery
 from trivet_client.core.link import PING, WINDOW, Exchange, Host, Link
 from trivet_client.core.nodes import Nodes
 from trivet_client.core.router import BACKOFF_MAX_S, Router
@@ -356,7 +356,10 @@ class Shards:
         is_urgent = shard.is_awaited(now) or shard.state is State.SUSPECT or not self._may_probe(shard)
         if is_urgent and shard.state is not State.WELL:
             self._note_fault(shard, shard.cause, now)
-        self._discovery.request(search_pause_s(now - shard.since) if is_urgent else shard.idle_pause_s(now))
+        if is_urgent:
+            self._discovery.hurry(now - shard.since)
+        else:
+            self._discovery.request(shard.idle_pause_s(now))
         owner = None if shard.slot is None else self._router.fetched.owners[shard.slot]
         if owner is not None and shard.readers and now >= shard.replicas_at:
             shard.replicas_at = now + BACKOFF_MAX_S

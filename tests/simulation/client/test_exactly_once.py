@@ -53,8 +53,8 @@ async def with_a_silent_primary(shell, servers):
 
 
 async def with_a_link_to_a_silent_primary(shell, servers):
-    """A new topology closes a link only if it is slow by then. So a young link stays."""
-    with mock.patch.object(Node, "is_slow", lambda *_: False):
+    """A new topology closes a link only if it is slow by then, or still opens. So a young, open link stays."""
+    with mock.patch.multiple(Node, is_slow=lambda *_: False, stop_reconnecting=lambda _: None):
         await with_a_silent_primary(shell, servers)
 
 

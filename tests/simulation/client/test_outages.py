@@ -151,6 +151,9 @@ async def test_new_calls_wait_a_moment_for_the_redirections_of_a_replaced_primar
         await client.set("a", 0)
         primary, former = trivet_cluster.primary_of("a"), client.topology.owners[key_slot("a")].primary
         trivet_cluster.failover("a")
+        # The failover has closed the link. A call that waits for a new one would go straight to the successor.
+        await anyio.sleep(0.01)
+        await client.execute_on(former, "PING")
         async with trivet_cluster.clients_slow(delay_ms, [primary]):
             assert await together(partial(client.incr, "a"), later) == ([1, 2] if delay_ms == 100 else [2, 1])
 
