@@ -4,11 +4,13 @@ file        Writes are in the append-only file before any output leaves; on disk
             If the disk refuses them, see persistence/full_disk.py.
 members     With synchronous replication, output waits for the members, and for this node's sync, which runs meanwhile:
             see synchronous/machine/held_replies.py.
-absence     Without it, a primary of a cluster that was stopped during a burst withholds the replies, until
+stream      Writes that wait for the running sync go to the replicas when they enter the file. After a kill, a replica
+            with more than that file would take the difference for lost writes, and set its data aside.
+absence     An asynchronous primary of a cluster that was stopped during a burst withholds the replies, until
             the other nodes confirm that it still owns its slots. Otherwise it closes these clients.
 """
 
-from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, GATED, WITHHELD, Client
+from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, CLOSING, GATED, REPLICA, WITHHELD, Client
 from trivet_node.server.cluster import holds_writes, owns_slots, send_publication
 from trivet_node.server.persistence import aof, aof_history, full_disk
 from trivet_node.server.replication import bookmarks, witnesses
@@ -47,7 +49,7 @@ def is_free(server: Server, client: Client) -> bool:
 
 def take(server: Server, client: Client) -> list[bytes]:
     """Return the output that may leave now. The client is in Server.pending again when more may leave."""
-    if client.flags & (WITHHELD | CLOSE_NOW) != 0:
+    if client.flags & (WITHHELD | CLOSE_NOW) != 0 or _waits_for_file(server, client):
         return []
     sort_output(server, client)
     chunks = client.released
@@ -73,6 +75,12 @@ def withhold(server: Server, clients: list[Client]) -> None:
         for client in clients:
             client.flags |= WITHHELD
         server.replication.withheld += clients
+
+
+def _waits_for_file(server: Server, client: Client) -> bool:
+    """Return whether the client is a replica whose stream must wait. The next write to the file makes it pending."""
+    is_replica = client.flags & (REPLICA | CLOSING) == REPLICA
+    return is_replica and server.held_replies.is_serving and server.aof.is_syncing and server.aof.buffer_bytes != 0
 
 
 def _end_withholding(server: Server) -> None:

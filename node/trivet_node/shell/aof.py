@@ -226,17 +226,23 @@ class AofFiles(AofControl):
         self._disk.sync(self._open_file(), only_data=True)
 
     def start_sync(self) -> None:
-        if self._nursery is None:
+        if self._nursery is None or not self._start_thread_sync():
             self.sync()
             aof.sync_ended(self._server, "")
-            return
-        if self._thread is None:
-            self._thread = self._host.open_disk_thread()
-            self._reactor.watch_disk(self._thread.fileno())
-        # The file may be closed before the end of the sync.
-        file = self._disk.duplicate(self._open_file())
+
+    def _start_thread_sync(self) -> bool:
+        """Return False if the process has no free file descriptor. That is no failure of the disk."""
+        try:
+            if self._thread is None:
+                self._thread = self._host.open_disk_thread()
+                self._reactor.watch_disk(self._thread.fileno())
+            # The file may be closed before the end of the sync.
+            file = self._disk.duplicate(self._open_file())
+        except OSError:
+            return False
         self._is_syncing = True
         self._thread.start(lambda: self._sync_and_close(file))
+        return True
 
     def finish_sync(self) -> str:
         failure = ""

@@ -1,5 +1,7 @@
 """A primary works on while its disk and its members store a write, and shows that write to nobody until they have."""
 
+import errno
+
 import attrs
 import pytest
 
@@ -8,6 +10,8 @@ from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, Stage, leads
 from trivet_deploy.histories.operations import Kind, Operation
 from trivet_deploy.internal.selftest.load.history import check_register
 from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.disk import SimulatedDisk
+from trivet_deploy.servers.simulated_host.errors import os_error
 from trivet_node.command import Command
 from trivet_node.replication.recent_writes import RecentWrites
 from trivet_node.server.synchronous.machine.held_replies import HeldReplies
@@ -146,4 +150,47 @@ def test_a_primary_whose_disk_hangs_is_replaced(simulate):
     stage.append(stage.primary)
     stage.primary.storage.sync_ms = 0
     assert stage.system.world.run_until(lambda: leads(stage.replica), REACTION_MS)
+    stage.check()
+
+
+@pytest.mark.parametrize("replica", ["has priority 0", "restarts too", "restarts after its removal"])
+def test_a_kill_during_the_sync_sets_no_data_aside(simulate, replica):
+    stage = Stage(simulate(DURABLE))
+    if replica == "has priority 0":
+        stage.call(stage.replica, "CONFIG", "SET", "replica-priority", 0)
+    stage.primary.storage.sync_ms = 4 * REPLY_MS
+    stage.append(stage.primary)
+    # This write arrives during the sync of the first one.
+    stage.append(stage.primary)
+    stage.primary.storage.sync_ms = 0
+    stage.primary.kill()
+    if replica != "has priority 0":
+        stage.replica.kill()
+    stage.primary.start()
+    if replica == "restarts too":
+        stage.replica.start()
+    stage.run(2 * REACTION_MS)
+    stage.check()
+    assert not stage.has_logged("Its old data is kept")
+
+
+def test_a_write_that_arrives_during_a_sync_waits_for_both_disks_at_once(simulate):
+    stage = Stage(simulate(DURABLE))
+    stage.primary.storage.sync_ms = stage.replica.storage.sync_ms = 3 * REPLY_MS
+    stage.append(stage.primary)
+    write = stage.append(stage.primary)
+    stage.run(5 * REPLY_MS)
+    assert write.succeeded
+
+
+def test_a_primary_without_a_free_file_descriptor_goes_on_syncing(simulate, monkeypatch):
+    def refuse(*_):
+        raise os_error(errno.EMFILE)
+
+    stage = Stage(simulate(DURABLE))
+    with monkeypatch.context() as patch:
+        patch.setattr(SimulatedDisk, "duplicate", refuse)
+        assert stage.append(stage.primary).succeeded
+    stage.primary.lose_power(loses_all_unsynced=True)
+    stage.replica.kill()
     stage.check()

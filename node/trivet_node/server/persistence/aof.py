@@ -370,6 +370,10 @@ def _write(server: Server) -> None:
     started_us = stopwatch.clock.now_us()
     server.drivers.aof.write(aof.buffer.chunks())
     aof.set_written_offset(server.replication.history.offset)
+    if server.held_replies.is_on:
+        # Their stream may have waited for this write: see server/output.py.
+        for replica in server.replication.replicas.connected:
+            server.mark_pending(replica.client)
     stopwatch.record_event_since(latency.AOF_WRITE, started_us)
     if aof.is_syncing:
         stopwatch.record_event_since(latency.AOF_WRITE_DURING_SYNC, started_us)
