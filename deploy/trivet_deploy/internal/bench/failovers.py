@@ -47,7 +47,7 @@ _PAUSE_S: Final = 0.005
 # The clients write for this long before and after a fault.
 _CALM_S: Final = 0.3
 # A fault is repeated only within this time, because one outage of a peer can take 20 s.
-_REPEATING_S: Final = 10.0
+_REPEATING_S: Final = 15.0
 # etcd does not answer a write that it has forwarded to a dead leader. So its client soon tries the next member.
 _ETCD_WRITE_TIMEOUT_S: Final = 0.1
 _ETCD_TIMEOUT_S: Final = 10.0
