@@ -126,6 +126,35 @@ def test_a_cluster_is_upgraded_under_writes(release, sentinel_count, tmp_path):
             assert not any("Traceback" in server.log() for server in (*nodes, *sentinels))
 
 
+def test_the_members_of_a_synchronous_shard_have_different_releases(release, tmp_path):
+    with cluster_of(release, tmp_path, 1, 1, "appendonly yes") as (old, new):
+        line = f"sentinel monitor-cluster shop {HOST} {old.port} 2"
+
+        def write_with_both(primary):
+            wait_until(lambda: all(info(one).get("sync_members") == "2" for one in (old, new)), TIMEOUT_S, "2 members")
+            count = primary.call("INCR", "count")
+            assert int(primary.call("GET", "count")) == count
+            return count
+
+        with running(*[server_of(release, "sentinel", tmp_path, line) for _ in range(3)]):
+            for node in (new, old):
+                wait_until(
+                    lambda node=node: node.call("CONFIG", "SET", "replication-mode", "sync") == b"OK",
+                    TIMEOUT_S,
+                    "the sentinels know the node",
+                )
+                node.call("CONFIG", "REWRITE")
+            assert write_with_both(old) == 1
+            upgrade(new)
+            wait_until_follows(new, old)
+            assert write_with_both(old) == 2
+            fail_over(new, old)
+            assert write_with_both(new) == 3
+            fail_over(old, new)
+            assert write_with_both(old) == 4
+            assert not any("Traceback" in node.log() or "CRITICAL" in node.log() for node in (old, new))
+
+
 @pytest.mark.release
 def test_sentinels_nodes_and_proxies_are_upgraded_under_writes(release, tmp_path):
     primary = server_of(release, "node", tmp_path, "appendonly yes", "repl-diskless-sync-delay 0")
