@@ -183,15 +183,18 @@ def test_a_primary_that_listens_again_before_the_probe_keeps_its_role(stage) -> 
 def test_suspicions_of_single_sentinels_do_not_add_up_over_time(stage) -> None:
     first, second, _ = stage.sentinels
     stage.replica.pause()
-    for group in ([first, second], [first]):
-        stage.system.world.timeline.clear()
-        end = refuse(stage, group)
-        reset_links(stage, group)
-        stage.run(REPLY_MS)
+    ends = [refuse(stage, [first]), refuse(stage, [second])]
+    reset_links(stage, [first, second])
+    ms_until(stage, lambda: any(line.startswith("+odown") for line in first.log()))
+    for end, sentinel in zip(ends, (first, second), strict=True):
         end()
-        assert stage.has_logged("+sdown master")
-        assert stage.has_logged("+odown") == (len(group) == 2)
-        stage.run(links.RETRY_MS + REPLY_MS)
+        ms_until(stage, lambda log=sentinel.log: any(line.startswith("-sdown master") for line in log()))
+    stage.system.world.timeline.clear()
+    refuse(stage, [first])
+    reset_links(stage, [first])
+    stage.run(REPLY_MS)
+    assert stage.has_logged("+sdown master")
+    assert not stage.has_logged("+odown")
 
 
 def test_a_filter_in_front_of_a_working_primary_costs_a_failover_but_no_write(stage) -> None:
