@@ -110,6 +110,16 @@ def test_a_write_waits_for_both_disks_at_once_and_a_read_for_none(simulate):
     assert write.succeeded
 
 
+def test_the_latency_monitor_shows_a_sync_that_has_stopped_the_primary(simulate):
+    stage = Stage(simulate(DURABLE))
+    stage.call(stage.primary, "CONFIG", "SET", "latency-monitor-threshold", 100)
+    stage.primary.storage.sync_ms = 500
+    write = stage.append(stage.primary)
+    stage.primary.storage.sync_ms = 0
+    stage.expect(lambda: write.succeeded, "the reply")
+    assert b"aof-fsync-always" in [event[0] for event in stage.call(stage.primary, "LATENCY", "LATEST")]
+
+
 def lose_power_while_only_the_replica_has_synced(stage):
     stage.primary.storage.sync_ms = 3 * REPLY_MS
     stage.append(stage.primary)

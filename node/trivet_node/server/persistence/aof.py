@@ -111,13 +111,15 @@ def _begin_file(server: Server) -> None:
 
 def flush(server: Server, at_once: bool = False) -> None:
     """Write the buffer, and sync it if the policy asks for that. See AofMachine.flush()."""
+    if server.aof.is_syncing and server.config.appendfsync == ALWAYS:
+        _finish_sync(server)
     _carry_out(server, server.aof.flush(server.monotonic_ms, at_once))
 
 
 def flush_beside(server: Server) -> None:
     """See AofMachine.flush_beside(). Also call this while the sync runs, until it has ended."""
     if server.aof.is_sync_overdue(server.monotonic_ms):
-        server.drivers.aof.finish_sync()
+        _finish_sync(server)
     _carry_out(server, server.aof.flush_beside())
 
 
@@ -355,6 +357,12 @@ def _sync(server: Server) -> None:
     server.drivers.aof.sync()
     if server.config.appendfsync == ALWAYS:
         server.stopwatch.record_event_since(latency.AOF_SYNC, started_us)
+
+
+def _finish_sync(server: Server) -> None:
+    started_us = server.stopwatch.clock.now_us()
+    server.drivers.aof.finish_sync()
+    server.stopwatch.record_event_since(latency.AOF_SYNC, started_us)
 
 
 def _write(server: Server) -> None:
