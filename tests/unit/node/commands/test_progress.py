@@ -130,7 +130,7 @@ def test_many_effects_of_one_command_are_encoded_in_steps(reports: list[None]) -
     commands = [[b"SREM", b"set", b"%d" % number] for number in range(1000)]
     propagation.set_needed(True)
     propagation.rewrite_as(commands[:])
-    propagation.add_substitute(0)
+    propagation.add_substitute(0, None)
     assert len(reports) >= 4
     assert propagation.take() == b"".join(map(encode_command, [[b"SELECT", b"0"], [b"MULTI"], *commands, [b"EXEC"]]))
 
