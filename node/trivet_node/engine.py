@@ -452,14 +452,18 @@ class Engine:
         if self.server.shutdown.state == FINISHED:
             return False
         more = cron.tick(self.server, now_ms)
-        link = self.server.replication.primary_link
-        if link is not None and link.early and link.client is not None:
-            self.feed(link.client, b"")
+        self.apply_early_stream()
         self.resume_released()
         self._pack_collections()
         if self.server.snapshots.must_be_replaced:
             replace_snapshot(self.server)
         return more
+
+    def apply_early_stream(self) -> None:
+        """Apply what this replica has read ahead during a long command."""
+        link = self.server.replication.primary_link
+        if link is not None and link.early and link.client is not None:
+            self.feed(link.client, b"")
 
     def needs_ticks(self) -> bool:
         """Return whether a client is blocked, something can expire, or the memory of clients is limited."""

@@ -58,8 +58,9 @@ class Cron(CronControl):
 
     def tick_by(self, due_ms: int) -> None:
         delay_s = max(0, due_ms - self._server.stopwatch.clock.monotonic_ms()) / MS_PER_S
-        self._due_s = min(self._due_s, self._host.monotonic_s() + delay_s)
-        if self._due_s < self.duty.due_s:
+        due_s = self._host.monotonic_s() + delay_s
+        self._due_s = min(self._due_s, due_s)
+        if due_s < self.duty.due_s:
             self.duty.schedule(delay_s)
 
     def tick(self) -> bool:

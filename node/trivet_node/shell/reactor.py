@@ -279,6 +279,7 @@ class Reactor(SocketControl):
                 if not data:
                     break
                 server.stats.replication_input_bytes += len(data)
+                entry.client.last_active_ms = server.stopwatch.clock.monotonic_ms()
                 answer = grant_while_busy(server, link, data) or answer
         if answer and not entry.unsent:
             entry.add_unsent(answer)
@@ -565,6 +566,8 @@ class Reactor(SocketControl):
         except OSError:
             data = b""
         if not data:
+            if client.flags & PRIMARY != 0:
+                self.engine.apply_early_stream()
             if client.flags & (GATED | CLOSE_AFTER_REPLY) == GATED:
                 # It may have closed only its sending side.
                 self.engine.server.close_client(client, CLOSE_AFTER_REPLY)

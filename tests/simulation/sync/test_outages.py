@@ -6,6 +6,7 @@ import pytest
 
 from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, SLOT, Stage, leads
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
+from trivet_node.server.drivers import CronControl
 
 pytestmark = pytest.mark.long
 
@@ -115,6 +116,19 @@ def test_a_member_may_restart_if_its_removal_would_help_no_client(simulate, min_
     assert write is None or write.succeeded
 
 
+def test_two_members_may_restart_if_only_one_can_be_spared(simulate) -> None:
+    stage = Stage(simulate(Deployment(replicas=2, settings={"min-replicas-to-write": 1})))
+    replicas = stage.system.nodes[1:]
+    for replica in replicas:
+        replica.kill()
+    stage.run(REPLY_MS)
+    write = stage.append(stage.primary)
+    stage.run(10 * REPLY_MS)
+    assert not stage.has_logged("has removed a member")
+    replicas[0].start()
+    stage.expect(lambda: write.succeeded, "the reply", 10 * REPLY_MS)
+
+
 def test_a_member_that_crashes_again_and_again_seldom_delays_writes(simulate) -> None:
     stage = Stage(simulate(Deployment()))
     writer = Caller(stage, "SET", "b", "1")
@@ -155,6 +169,48 @@ def test_a_replica_that_stays_busy_is_removed(simulate) -> None:
     stage.run(DOWN_AFTER_MS + 300)
     assert write.succeeded
     assert stage.info(stage.primary)["sync_members"] == "1"
+
+
+def test_a_busy_replica_keeps_the_last_writes_of_a_primary_that_ends(simulate) -> None:
+    stage = Stage(simulate(Deployment(settings={"busy-reply-threshold": 300})))
+    # After the script, a burst can find the end of the connection before the next tick.
+    drivers = stage.replica.server.drivers
+    drivers.cron.duty.schedule(10.0)
+    drivers.cron = CronControl()
+    begin_script(stage)
+    stage.run(REPLY_MS)
+    stage.ask(stage.primary, "SET", "b", "last")
+    stage.run(15 * REPLY_MS)
+    stage.ask(stage.primary, "SHUTDOWN", "NOW")
+    stage.run(REPLY_MS)
+    member, clock = stage.replica.server.local_member, stage.replica.server.stopwatch.clock
+    assert member.granted_until_ms - clock.monotonic_ms() < LEASE_MS + REPLY_MS
+    assert stage.call(stage.replica, "SCRIPT", "KILL") == b"OK"
+    stage.run(REPLY_MS)
+    assert stage.call(stage.replica, "GET", "b") == b"last"
+    assert member.granted_until_ms == 0
+
+
+def test_a_busy_replica_counts_what_it_reads_ahead_as_contact(simulate) -> None:
+    settings = {"busy-reply-threshold": 2900, "repl-timeout": 2, "repl-ping-replica-period": 1}
+    stage = Stage(simulate(Deployment(settings=settings)))
+    link = stage.replica.server.role.link.client
+    begin_script(stage)
+    stage.run(3000)
+    assert stage.call(stage.replica, "SCRIPT", "KILL") == b"OK"
+    stage.run(5 * REPLY_MS)
+    assert stage.replica.server.role.link.client is link
+
+
+def test_a_later_request_for_a_tick_does_not_postpone_an_earlier_one(simulate) -> None:
+    stage = Stage(simulate(Deployment()))
+    cron, clock = stage.replica.server.drivers.cron, stage.replica.server.stopwatch.clock
+    cron.duty.schedule(1.0)
+    cron.tick_by(clock.monotonic_ms() + 10)
+    # A real clock advances between two readings.
+    cron.duty.due_s += 1e-6
+    cron.tick_by(clock.monotonic_ms() + 200)
+    assert cron.duty.delay_s < 0.011
 
 
 def test_a_busy_replica_confirms_no_new_ledger(simulate) -> None:
@@ -199,3 +255,15 @@ def test_an_idle_primary_removes_a_silent_member(simulate) -> None:
     stage.replica.pause()
     stage.run(DOWN_AFTER_MS + 1500)
     assert stage.info(stage.primary)["sync_members"] == "1"
+
+
+@pytest.mark.parametrize("sync_ms", [95, 150])
+def test_a_slow_disk_of_the_primary_is_not_blamed_on_a_member(simulate, sync_ms: int) -> None:
+    stage = Stage(simulate(Deployment(appendfsync="always")))
+    stage.primary.storage.sync_ms = sync_ms
+    Caller(stage, "GET", "other")
+    for _ in range(600):
+        stage.ask(stage.primary, "SET", "b", "1")
+        stage.run(10)
+    assert stage.info(stage.primary)["sync_slow_members"] == ""
+    assert not stage.has_logged("has removed a member")

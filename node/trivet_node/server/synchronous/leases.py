@@ -54,7 +54,8 @@ def grant_while_busy(server: Server, link: PrimaryLinkState, data: bytes) -> byt
     """
     server.drivers.cron.tick_by(server.monotonic_ms)
     requests = [each for each in link.read_ahead(data) if len(each) > 2 and each[:2] == [b"REPLCONF", b"LEASE"]]
-    if not requests or server.replication.divergence:
+    # With the time -1, the primary gives its leases up. Another one would only delay this node's takeover.
+    if not requests or requests[-1][2] == b"-1" or server.replication.divergence:
         return b""
     if server.cluster is not None and ledger_of(requests[-1]) not in ("", server.cluster.state.table.ledger):
         return b""

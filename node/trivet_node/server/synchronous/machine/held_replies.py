@@ -55,6 +55,8 @@ class _Batch:
     def __init__(self, offset: int, made_ms: int, absent_ms: int, was_serving: bool) -> None:
         self.offset: int = offset
         self.made_ms: int = made_ms
+        # Since when this node's own files have the offset; -1 before. Only a wait after that is due to a member.
+        self.stored_ms: int = -1
         self.absent_ms: int = absent_ms
         self.was_serving: bool = was_serving
         self.clients: list[Client] = []
@@ -165,6 +167,8 @@ class HeldReplies:
         self._offset = offset + 1 if has_unstreamed_effects else offset
         self._has_unstreamed_effects = has_unstreamed_effects
         self._newest = None
+        if own_offset > own_offset_before:
+            self._note_stored()
         if self._publications:
             self._open_batch().publications = self._publications
             self.held_bytes += sum([each.size_bytes() for each in self._publications])
@@ -179,7 +183,7 @@ class HeldReplies:
             batch = self._batches[0]
             if batch.offset > stored or batch.made_ms >= lease_end_ms or not (self.is_serving or batch.was_serving):
                 break
-            if now_ms - batch.made_ms >= _LONG_WAIT_MS and batch.offset <= own_offset_before:
+            if 0 <= batch.stored_ms <= now_ms - _LONG_WAIT_MS:
                 self._blame_latest_member()
             self._release_oldest(clients)
         self.must_hold = not self.is_serving or self._offset > stored or now_ms >= lease_end_ms
@@ -280,7 +284,16 @@ class HeldReplies:
             batch = _Batch(self._offset, self.now_ms, self._absent_ms, self.is_serving)
             self._newest = batch
             self._batches.append(batch)
+            if batch.offset <= self._own_offset:
+                batch.stored_ms = self.now_ms
         return batch
+
+    def _note_stored(self) -> None:
+        for batch in reversed(self._batches):
+            if batch.stored_ms >= 0:
+                break
+            if batch.offset <= self._own_offset:
+                batch.stored_ms = self.now_ms
 
     def _set_time(self, now_ms: int) -> None:
         absent_ms = now_ms - self.now_ms - _ABSENCE_MS

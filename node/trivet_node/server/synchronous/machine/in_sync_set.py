@@ -326,5 +326,6 @@ def _is_silent(peer: Peer, facts: Facts, decided: Record) -> bool:
     if member_name(peer.member) == facts.successor:
         return peer.silence_ms >= _HANDOVER_MS
     # With too few members left, the clients would get errors instead of late replies.
-    is_urgent = facts.waiting_ms >= _REPLY_WAIT_MS and len(decided.members) - 1 > facts.min_replicas
+    left = sum(one.member in decided.members and not one.has_disconnected for one in facts.peers)
+    is_urgent = facts.waiting_ms >= _REPLY_WAIT_MS and left >= facts.min_replicas
     return peer.silence_ms >= facts.down_after_ms or (peer.has_disconnected and (is_urgent or not may_reconnect(peer)))
