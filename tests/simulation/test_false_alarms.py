@@ -10,11 +10,12 @@ import pytest
 
 from tests.simulation.checking import check, loaded
 from tests.simulation.operating import KEY, demand, logged_at, run_until_logged
+from tests.simulation.sync.stage import SLOT, Stage
 from trivet_deploy.histories.operations import Kind, Operation
 from trivet_deploy.internal.selftest.excuses import Reason
 from trivet_deploy.internal.selftest.load import Load
 from trivet_deploy.internal.selftest.load.links import Link
-from trivet_deploy.internal.selftest.load.workloads import WORKLOADS
+from trivet_deploy.internal.selftest.load.workloads import TTL_MS, WORKLOADS
 from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.rules import served, watch_rules
 from trivet_deploy.internal.selftest.seeds import faults
@@ -478,3 +479,16 @@ def test_a_successor_that_is_cut_off_during_a_move_may_lose_its_writes_to_that_s
     source.kill()
     system.world.run(500)
     assert check(load, source) <= {Reason.FORCED, Reason.UNHEARD, Reason.SHARED_EPOCH}
+
+
+def test_the_deletion_of_an_expired_value_waits_for_the_disk_when_its_write_gets_the_reply(simulate):
+    """`Link._check_stream()` looks for the write, and not for a later deletion that names the same value."""
+    stage = Stage(simulate(Deployment(appendfsync="always")))
+    primary, workload = stage.primary, WORKLOADS["field-ttl"]
+    primary.storage.sync_ms, stage.replica.storage.sync_ms = 90, TTL_MS + 60
+    write = stage.load.send(primary, workload, SLOT, is_write=True)
+    stage.run(TTL_MS - 10)
+    stage.append(primary)
+    stage.load.send(primary, workload, SLOT, is_write=False)
+    stage.expect(lambda: write.succeeded, "the reply")
+    stage.check()

@@ -1,6 +1,7 @@
 """The clients' connections. A request does not wait for earlier ones: it takes a free connection or opens one."""
 
 import contextlib
+import re
 from collections import defaultdict
 from collections.abc import AsyncIterator, Sequence
 from typing import Final, cast
@@ -14,6 +15,8 @@ from trivet_wire.host.sockets import READABLE
 from trivet_wire.host.streams import Stream
 
 ABORTED: Final = "a watched key has changed"
+# The deletion of an expired key or field can name a value long after its write.
+_DELETION: Final = re.compile(rb"\r\nH?DEL(\r\n\$\d+\r\n[^\r]*)+")
 
 Request = Sequence[Argument]
 
@@ -39,7 +42,7 @@ class Link:
         for replica in self.node.server.replication.replicas.connected if self.value else ():
             unsent = replica.client.reply.take()
             replica.client.reply.raw(unsent)
-            if self.value + b"," in unsent:
+            if self.value + b"," in _DELETION.sub(b"", unsent):
                 text = f"{self.node} has not sent {self.value.decode()} to {replica.name()}"
                 self.node.world.fail(BrokenRule(f"reply before the stream: {text}"))
 
