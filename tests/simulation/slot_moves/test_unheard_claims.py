@@ -208,3 +208,30 @@ def test_a_restarted_source_keeps_its_writes_if_the_target_was_cut_off_with_its_
     system.wait_until_whole()
     (owner,) = [node for node in system.nodes if node.claims(SLOT)]
     assert system.call(owner, "GET", KEY) == (b"new" if is_acknowledged else None)
+
+
+@pytest.mark.xfail(strict=True, reason="a node that has set the keys of its lost slots aside still counts as newer")
+def test_a_replaced_target_does_not_take_its_shard_back_without_the_keys(simulate):
+    system = simulate(Deployment(shards=2, mode="async", appendfsync=""))
+    (target, replica), (source, _) = system.shards
+    slot, repairs = source.state.myself.slots.bit_length() - 1, []
+    demand(system, target, "SET", "{b}own", "kept")
+
+    def cut_off(_, reached):
+        if reached == "slot move: the target has announced its claim, which its replicas lack" and not repairs:
+            repairs.append(system.world.cut([target], system.others(target)))
+
+    system.world.step_watchers.append(cut_off)
+    system.ask(source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target.state.myself.id)
+    system.expect(lambda: replica.is_primary, "the failover")
+    demand(system, replica, "SAVE")
+    # The former primary becomes a replica, but its full synchronization does not end.
+    replica.job_s = (6.0, 6.0)
+    repairs[0]()
+    system.expect(lambda: not target.is_primary, "the return of the former primary")
+    replica.kill()
+    replica.start()
+    system.world.run(20_000)
+    system.wait_until_whole()
+    owner = next(node for node in (target, replica) if node.is_primary)
+    assert system.call(owner, "GET", "{b}own") == b"kept"
