@@ -26,6 +26,8 @@ def prepare(folder: Path) -> dict[str, str]:
         # Read the file again after a second.
         "FAKETIME_CACHE_DURATION": "1",
         "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+        # With this workaround, timed waits end at once. The threads of a node would then spin, and it would stall.
+        "FAKETIME_FORCE_MONOTONIC_FIX": "0",
     }
 
 
