@@ -11,7 +11,6 @@ from pathlib import Path
 from statistics import geometric_mean, median
 from typing import Any, Final
 
-from trivet_deploy.internal.bench import outages as client_outages
 from trivet_deploy.internal.bench.cases import held_out_cases, leading_cases
 from trivet_deploy.internal.bench.failovers import gap_cells
 from trivet_deploy.internal.bench.libraries.loads import LIBRARIES
@@ -179,37 +178,6 @@ def _number(value: float) -> str:
     return f"{value:,.0f}" if value >= 9.95 else f"{value:#.2g}"
 
 
-def _seconds(value: float | None) -> str:
-    return "" if value is None else f"{value:.1f} s"
-
-
-def _load(load: Result | None) -> str:
-    return "" if load is None else f"{load['cpu_percent']:.2f}%, {load['bytes_per_s'] / 1000:.0f} KB/s"
-
-
-def _peer_loads(row: Result, name: str) -> tuple[str, str]:
-    peer = next((each for each in row.get("peers", ()) if each["name"] == name), None)
-    return ("", "") if peer is None else (_load(peer["watched"]), _load(peer["alone"]))
-
-
-def large(results: Results) -> str:
-    figures = [row for row in results.figures("large") if row["kind"] == "real"]
-    peers = list({peer["name"]: None for row in figures for peer in row.get("peers", ())})
-    rows = (
-        (
-            str(row["nodes"]),
-            _seconds(row["ready_s"]),
-            _load(row["node"]),
-            *(cell for name in peers for cell in _peer_loads(row, name)),
-            _load(row["sentinel"]),
-            _seconds(row["failover_s"]),
-        )
-        for row in figures
-    )
-    of_peers = (text for name in peers for text in (f"an idle node of {name}", "the same without sentinels"))
-    return table(("nodes", "ready", "an idle node", *of_peers, "an idle sentinel", "failover"), rows)
-
-
 def _grid(corner: str, cells: dict[str, dict[str, Any]], value: Callable[[Any], float]) -> str:
     """`cells` has the rows, each by its columns."""
     columns = list({column: None for row in cells.values() for column in row})
@@ -232,10 +200,6 @@ def classes(results: Results) -> str:
     return table(("CPU time in µs", "trivet_client.redis_py", "redis-py", "ratio"), rows)
 
 
-def outages(results: Results) -> str:
-    return table(client_outages.HEADINGS, map(client_outages.cells, results.figures("outages")))
-
-
 def embedded(results: Results) -> str:
     return _grid("CPU time in ms", results.figures("embedded"), lambda costs: costs["cpu_ms"])
 
@@ -256,8 +220,8 @@ def documents(results: Results) -> str:
 
 def main(folder: Path) -> None:
     results, text = Results(folder), PAGE.read_text()
-    of_nodes = (leading, libraries, documents, memory, all_data, delays, synchronous, durable, failovers, large)
-    for make in (*of_nodes, clients, classes, outages, embedded):
+    of_nodes = (leading, libraries, documents, memory, all_data, delays, synchronous, durable, failovers)
+    for make in (*of_nodes, clients, classes, embedded):
         try:
             rows = make(results)
         except NoResult:

@@ -1,12 +1,10 @@
 """The benchmark of large clusters, with the real servers of a small one."""
 
-import json
 import sys
 
 import pytest
 from rich.console import Console
 
-from docs.tools import performance_page
 from tests.support.tools import newer_server
 from trivet_deploy import LocalCluster
 from trivet_deploy.internal.bench.large.command import LargeOptions, bench_large
@@ -21,7 +19,7 @@ def server_of(node):
     return Server(node.name, node.port, int(Server(node.name, node.port, 0).info("server")["process_id"]))
 
 
-def test_a_real_cluster_is_measured_with_valkey_beside_it(tmp_path):
+def test_a_real_cluster_is_measured_with_valkey_beside_it():
     console = Console(record=True)
     result = bench_large(LargeOptions("6", "", 1, sys.executable, True, True, [str(newer_server("valkey"))]), console)
     [row] = result["large"]
@@ -31,8 +29,6 @@ def test_a_real_cluster_is_measured_with_valkey_beside_it(tmp_path):
     assert "Valkey 9" in console.export_text()
     if peer["alone"]["bytes_per_s"] is not None:
         assert peer["watched"]["bytes_per_s"] > peer["alone"]["bytes_per_s"]
-        (tmp_path / "large.json").write_text(json.dumps(result))
-        assert "| an idle node of Valkey 9" in performance_page.large(performance_page.Results(tmp_path))
 
 
 def test_a_shard_that_has_failed_over_is_measured_with_a_remark():

@@ -5,7 +5,6 @@ import json
 import pytest
 from click.testing import CliRunner
 
-from docs.tools import performance_page
 from trivet_deploy.cli.bench import bench
 from trivet_deploy.internal.bench.outages import Call, delays, outcomes
 
@@ -57,7 +56,6 @@ def test_the_libraries_meet_a_real_fault(tmp_path, fault):
     assert ours["calls"] > 0 and ours["failed_reads"] == ours["doubled"] == 0
     if fault == "pause":
         assert ours["errors"] == {"ConnectionLost": ours["failed_writes"]}
-    assert f"| trivet | {fault}, " in performance_page.outages(performance_page.Results(tmp_path))
 
 
 @pytest.mark.nightly
