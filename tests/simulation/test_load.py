@@ -12,7 +12,7 @@ from trivet_deploy.internal.selftest.load.history import History, check_expiry, 
 from trivet_deploy.internal.selftest.load.workloads import WORKLOADS
 from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.rules import watch_rules
-from trivet_deploy.internal.selftest.seeds import faults
+from trivet_deploy.internal.selftest.seeds import faults, stored_files
 from trivet_deploy.internal.selftest.seeds.strike import Promise, Scene, Strike
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.machine import BrokenRule
@@ -246,3 +246,14 @@ def test_writes_on_a_replaced_primary_may_be_lost_only_if_sentinels_fail(simulat
     system.world.run(4000)
     with contextlib.nullcontext() if are_sentinels_paused else pytest.raises(BrokenRule, match=r"^needless loss:"):
         finish(load)
+
+
+def test_the_operator_follows_the_advice_if_a_later_snapshot_lies_beside_an_older_copy(simulate):
+    system = simulate(Deployment(appendfsync="always"))
+    load, (primary, _) = loaded(system), system.nodes
+    backups = {primary: primary.storage.files()}
+    scene = Scene(system, load, Operator(system), Promise(system, load.conditions), backups)
+    assert system.call(primary, "SAVE") == b"OK"
+    assert stored_files.older_copy(Strike(scene, Random(0), primary, primary, is_permanent=False))
+    system.expect(lambda: primary.is_ready, "the start")
+    assert "dump.rdb" not in primary.storage.files()

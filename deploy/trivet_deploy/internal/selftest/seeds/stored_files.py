@@ -12,6 +12,7 @@ from trivet_deploy.servers.simulated_host.servers import SimulatedNode
 from trivet_node.persistence.aof_manifest import decode_manifest
 
 _DIRECTORY: Final = "appendonlydir"
+_ADVICE_READ_MS: Final = 4
 _NAME: Final = "appendonly.aof"
 _BLOCK_BYTES: Final = 4096
 
@@ -65,7 +66,20 @@ def older_copy(strike: Strike) -> bool:
     for path, data in strike.scene.backups[node].items():
         if path.startswith(_DIRECTORY):
             node.storage.put(path, data)
-    return strike.lasts("is killed, and gets an older copy of its files", node.start, node)
+
+    def follow_advice() -> None:
+        """The copy does not know a later snapshot. Then the node refuses to choose, and asks to move one file away."""
+        if not node.is_up and any(line.text.endswith("move dump.rdb away.") for line in world.timeline[told:]):
+            node.storage.remove("dump.rdb")
+            node.start()
+
+    def start() -> None:
+        node.start()
+        world.after(_ADVICE_READ_MS, follow_advice)
+
+    world = strike.system.world
+    told = len(world.timeline)
+    return strike.lasts("is killed, and gets an older copy of its files", start, node)
 
 
 def old_append_only_file(strike: Strike) -> bool:
