@@ -49,7 +49,7 @@ from trivet_node.server.checks import end_frozen_view
 from trivet_node.server.config import apply_at_start, rename_commands
 from trivet_node.server.connections import busy, pause
 from trivet_node.server.connections.acl import define_users
-from trivet_node.server.connections.admission import is_dataless, note_refusal, refusal
+from trivet_node.server.connections.admission import is_dataless, note_refusal, refusal, shows_missing_key
 from trivet_node.server.execution import large_replies, numbered, receipts, tracking
 from trivet_node.server.execution.blocking import serve_ready_keys
 from trivet_node.server.execution.execute import abandon_command, call, call_observed, propagate_expired
@@ -568,8 +568,7 @@ class Engine:
 def _shows_no_data(client: Client, command: Command, arguments: list[bytes], refused: bytes | None) -> bool:
     """Return whether the reply to a request need not wait for the members of synchronous replication."""
     if refused is not None:
-        # These two tell that a key is missing.
-        return not refused.startswith(b"ASK ") and not refused.startswith(b"TRYAGAIN ")
+        return not shows_missing_key(refused)
     is_queued = client.flags & IN_TRANSACTION != 0 and command.name not in _NOT_QUEUED
     return is_queued or is_dataless(client, command, arguments)
 

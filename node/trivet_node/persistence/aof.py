@@ -26,6 +26,7 @@ from trivet_node.persistence.aof_history import AofHistory
 from trivet_node.persistence.aof_marks import TIME_LINE
 from trivet_node.persistence.aof_rewrites import Rewrites
 from trivet_node.persistence.aux_fields import NO_POINT
+from trivet_node.persistence.shared_syncs import SharedSyncs
 from trivet_node.persistence.unsaved_writes import UnsavedWrites
 from trivet_wire.units import MS_PER_MINUTE, MS_PER_S
 
@@ -126,6 +127,7 @@ class AofMachine:
         self.rewrites: Rewrites = Rewrites()
         self.history: AofHistory = AofHistory()
         self.unsaved: UnsavedWrites = UnsavedWrites()
+        self.sharing: SharedSyncs = SharedSyncs()
         # Whether entries get times, and the last time in the file.
         self.is_timed: bool = False
         self.stamped_ms: i64 = 0
@@ -289,12 +291,13 @@ class AofMachine:
                 self.delayed_syncs += 1
         return [AofEffect(WRITE)]
 
-    def flush_beside(self) -> list[AofEffect]:
-        """Write the buffer, and sync it beside the event loop. The caller holds the replies until synced_offset().
+    def flush_beside(self, now_ms: int) -> list[AofEffect]:
+        """Write the buffer, and sync it beside the event loop. The caller holds the replies until synced_offset()."""
+        return [AofEffect(WRITE, "", True)] if self.buffer and not self.is_collecting(now_ms) else []
 
-        While a sync runs, the buffer collects the writes for the next one. So a power failure tears only one write.
-        """
-        return [AofEffect(WRITE, "", True)] if self.buffer and not self.is_syncing else []
+    def is_collecting(self, now_ms: int) -> bool:
+        """Return whether flush_beside() keeps the buffer for the next sync. A power failure so tears only one write."""
+        return self.buffer_bytes != 0 and (self.is_syncing or self.sharing.must_wait(now_ms))
 
     def flush_and_sync(self, now_ms: int) -> list[AofEffect]:
         """Write and sync everything, whatever the policy is."""
@@ -316,6 +319,7 @@ class AofMachine:
             if file.is_syncing:
                 file.is_on_disk = not file.is_unsynced
                 file.synced_offset = file.syncing_offset
+                self.sharing.sync_ended(self._syncing_write, now_ms - file.synced_ms, now_ms)
             self._end_sync()
             self._set_errors(file.write_error, "")
             self._synced_write = max(self._synced_write, self._syncing_write)
@@ -445,6 +449,7 @@ class AofMachine:
         file = self._file
         self.size_bytes += self.buffer_bytes
         self.next_write += 1
+        self.sharing.written()
         self.buffer.clear()
         file.is_unsynced = True
         file.is_on_disk = False

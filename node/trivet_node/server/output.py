@@ -4,7 +4,7 @@ file        Writes are in the append-only file before any output leaves; on disk
             If the disk refuses them, see persistence/full_disk.py.
 members     With synchronous replication, output waits for the members, and for this node's sync, which runs meanwhile:
             see synchronous/machine/held_replies.py.
-stream      Writes that wait for the running sync go to the replicas when they enter the file. After a kill, a replica
+stream      Writes that wait for the next sync go to the replicas when they enter the file. After a kill, a replica
             with more than that file would take the difference for lost writes, and set its data aside.
 absence     An asynchronous primary of a cluster that was stopped during a burst withholds the replies, until
             the other nodes confirm that it still owns its slots. Otherwise it closes these clients.
@@ -80,7 +80,7 @@ def withhold(server: Server, clients: list[Client]) -> None:
 def _waits_for_file(server: Server, client: Client) -> bool:
     """Return whether the client is a replica whose stream must wait. The next write to the file makes it pending."""
     is_replica = client.flags & (REPLICA | CLOSING) == REPLICA
-    return is_replica and server.held_replies.is_serving and server.aof.is_syncing and server.aof.buffer_bytes != 0
+    return is_replica and server.held_replies.is_serving and server.aof.is_collecting(server.monotonic_ms)
 
 
 def _end_withholding(server: Server) -> None:

@@ -48,7 +48,9 @@ def propagate(server: Server, writer: Client | None = None) -> None:
     server.propagation.has_write = False
     if writer is not None:
         writer.write_offset = server.replication.history.offset
-        writer.aof_write = server.aof.next_write
+        if writer.aof_write != server.aof.next_write:
+            server.aof.sharing.add_writer(writer.aof_write, server.monotonic_ms)
+            writer.aof_write = server.aof.next_write
 
 
 def _propagate_split(server: Server) -> bool:

@@ -8,6 +8,7 @@ from tests.simulation.operating import demand
 from tests.support.scripted_node import ScriptedWorld
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_deploy.servers.simulated_host.disk import HOME
+from trivet_wire.slots import key_slot
 
 FULL = "MISCONF Errors writing to the AOF file: No space left on device"
 # Longer than any rest of a block.
@@ -122,6 +123,24 @@ def test_a_shard_on_one_full_disk_serves_reads(simulate, shards, mode, first):
     system.wait_until_whole()
     (primary,) = [each for each in system.shards[0] if each.is_primary]
     assert system.call(primary, "INCR", "{b}kept") == 2
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("mode", ["async", "sync"])
+def test_a_redirection_shows_no_unsaved_deletion_of_a_moved_key(simulate, mode):
+    """A client would change the target's copy. After a failover, the source has the key again, and replaces that."""
+    system = simulate(Deployment(2, mode=mode, appendfsync="always"))
+    source, target = system.shards[0][0], system.shards[1][0]
+    key, slot = "{b}" + VALUE, int(key_slot(b"b"))
+    demand(system, source, "MSET", key, 1, "{b}kept", 1)
+    demand(system, target, "CLUSTER", "SETSLOT", slot, "IMPORTING", source.state.myself.id)
+    demand(system, source, "CLUSTER", "SETSLOT", slot, "MIGRATING", target.state.myself.id)
+    system.world.step_watchers.append(lambda _, step: "MIGRATE has deleted keys" in step and fill([source]))
+    system.ask(source, "MIGRATE", target.address, target.port, key, 0, 1000)
+    system.world.run(100)
+    for request in (("GET", key), ("INCR", key), ("MGET", key, "{b}kept")):
+        assert str(system.call(source, *request)) == FULL
+    assert str(system.call(source, "GET", "{b}missing")).startswith("ASK ")
 
 
 @pytest.mark.long

@@ -143,6 +143,14 @@ def test_a_primary_that_turns_the_sentinels_away_has_all_of_down_after(stage, na
     assert not stage.has_logged("+sdown")
 
 
+def test_a_primary_stays_if_clients_have_taken_the_places_of_the_sentinels(stage) -> None:
+    stage.primary.server.config.maxclients = 0
+    reset_links(stage)
+    assert_unsuspected(stage)
+    stage.primary.pause()
+    assert ms_until(stage, lambda: leads(stage.replica)) > BRIEFLY_MS
+
+
 def test_a_primary_that_gets_no_cpu_after_its_links_were_reset_is_not_suspected(stage) -> None:
     stage.primary.pause()
     reset_links(stage)

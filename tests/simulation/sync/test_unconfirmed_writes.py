@@ -1,11 +1,13 @@
 """A primary works on while its disk and its members store a write, and shows that write to nobody until they have."""
 
 import errno
+import statistics
 
 import attrs
 import pytest
 
 from tests.simulation.mends import returning
+from tests.simulation.operating import pipeline
 from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, Stage, leads
 from trivet_deploy.histories.operations import Kind, Operation
 from trivet_deploy.internal.selftest.load.history import check_register
@@ -21,6 +23,7 @@ pytestmark = pytest.mark.long
 
 DURABLE = Deployment(appendfsync="always")
 TTL_MS = 60_000
+SYNC_MS = 30
 
 
 @attrs.frozen
@@ -110,6 +113,42 @@ def test_a_write_waits_for_both_disks_at_once_and_a_read_for_none(simulate):
     assert write.succeeded
 
 
+def write_in_loops(stage, counts, pause_ms=0):
+    """Let a client write for each of `counts`, on slow disks. Return the times that the writes of each have taken."""
+    system, times_ms = stage.system, [[] for _ in counts]
+    stage.primary.storage.sync_ms = stage.replica.storage.sync_ms = SYNC_MS
+
+    async def write(number):
+        await system.operator.sleep(7 * number)
+        async with system.operator.connection(stage.primary) as connection:
+            for _ in range(counts[number]):
+                began_ms = system.world.now_ms
+                await connection.call("INCR", f"counter:{number}")
+                times_ms[number].append(system.world.now_ms - began_ms)
+                await system.operator.sleep(pause_ms)
+
+    writers = [system.operator.begin(write(number)) for number in range(len(counts))]
+    stage.expect(lambda: all(writer.is_done for writer in writers), "the writes")
+    return times_ms
+
+
+@pytest.mark.parametrize("clients", [1, 5])
+def test_clients_that_write_in_a_loop_wait_for_one_fsync(simulate, clients):
+    for times_ms in write_in_loops(Stage(simulate(DURABLE)), [20] * clients):
+        assert statistics.median(times_ms) < SYNC_MS + 4
+
+
+def test_a_write_waits_only_briefly_for_a_client_that_has_stopped_writing(simulate):
+    times_ms, _ = write_in_loops(Stage(simulate(DURABLE)), [20, 10])
+    assert SYNC_MS + 3 < max(times_ms[8:13]) < SYNC_MS + 8
+
+
+def test_the_disk_does_not_wait_for_clients_that_pause(simulate):
+    stage = Stage(simulate(DURABLE))
+    for times_ms in write_in_loops(stage, [20] * 5, pause_ms=10):
+        assert statistics.median(times_ms) + 10 < 2 * SYNC_MS + 2
+
+
 def test_the_latency_monitor_shows_a_sync_that_has_stopped_the_primary(simulate):
     stage = Stage(simulate(DURABLE))
     stage.call(stage.primary, "CONFIG", "SET", "latency-monitor-threshold", 100)
@@ -138,6 +177,17 @@ def test_a_power_failure_of_the_primary_during_its_sync_loses_nothing(simulate, 
     stage.run(REACTION_MS)
     stage.read(stage.primary)
     stage.check()
+
+
+@pytest.mark.xfail(strict=True, reason="after its restart, no node knows that the write was never acknowledged")
+def test_a_power_failure_of_both_nodes_during_a_sync_causes_no_warning(simulate):
+    stage = Stage(simulate(DURABLE))
+    lose_power_while_only_the_replica_has_synced(stage)
+    stage.replica.lose_power(loses_all_unsynced=True)
+    stage.primary.start()
+    stage.replica.start()
+    stage.run(2 * REACTION_MS)
+    assert not stage.has_logged("Its old data is kept")
 
 
 @pytest.mark.interpreted
@@ -204,3 +254,19 @@ def test_a_primary_without_a_free_file_descriptor_goes_on_syncing(simulate, monk
     stage.primary.lose_power(loses_all_unsynced=True)
     stage.replica.kill()
     stage.check()
+
+
+def test_a_promotion_that_takes_longer_than_the_age_of_receipts_keeps_them(simulate):
+    stage = Stage(simulate(Deployment(settings={"receipts-max-age": 2})))
+    session, _ = pipeline(stage.system, stage.primary, ("RECEIPTS", "OPEN"), ("INCR", "n"))
+    stage.isolate(stage.primary)
+    # The lease ends, so the replica serves as soon as it has saved the decision.
+    stage.run(15 * REPLY_MS)
+    stage.ask(stage.replica, "REPLICAOF", "NO", "ONE")
+    stage.reach(stage.replica, "sync: a node asks a sentinel to accept its proposal")
+    stage.replica.storage.sync_ms = 2500
+    stage.expect(lambda: leads(stage.replica), "the promotion")
+    stage.replica.storage.sync_ms = 0
+    stage.call(stage.replica, "PING", limit_ms=60_000)
+    stage.run(500)
+    assert stage.call(stage.replica, "RECEIPTS", "RESUME", session, 0, 1) == [1, [b":1\r\n"]]

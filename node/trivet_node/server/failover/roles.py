@@ -154,6 +154,8 @@ def disconnect_replicas(server: Server) -> None:
 def _finish_change(server: Server, step: str) -> None:
     _update_setting(server)
     _apply_role(server)
+    # No client could resume here so far. The last tick can be long ago, because a promotion waits for the disk.
+    server.sessions.serves_since_ms = server.stopwatch.clock.monotonic_ms()
     server.drivers.primary_link.primary_changed()
     server.reach(step)
 

@@ -118,9 +118,12 @@ def flush(server: Server, at_once: bool = False) -> None:
 
 def flush_beside(server: Server) -> None:
     """See AofMachine.flush_beside(). Also call this while the sync runs, until it has ended."""
-    if server.aof.is_sync_overdue(server.monotonic_ms):
+    aof = server.aof
+    if aof.is_sync_overdue(server.monotonic_ms):
         _finish_sync(server)
-    _carry_out(server, server.aof.flush_beside())
+    _carry_out(server, aof.flush_beside(server.monotonic_ms))
+    if not aof.is_syncing and aof.is_collecting(server.monotonic_ms):
+        server.drivers.cron.tick_by(aof.sharing.delay_end_ms)
 
 
 def store(server: Server, on_disk: bool) -> bool:

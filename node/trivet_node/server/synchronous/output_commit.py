@@ -166,7 +166,7 @@ def end_burst(server: Server) -> None:
         _acknowledge(server, server.role.link)
     if not held.is_on:
         return
-    _advance(server, server.aof.is_syncing and syncs_beside(server))
+    _advance(server, (server.aof.is_syncing or server.aof.is_collecting(server.monotonic_ms)) and syncs_beside(server))
     held.note_lookups(server.keyspace.hits + server.keyspace.misses)
     if len(server.blocking) != 0:
         # A blocked client must soon learn that a member is silent (rule B7).

@@ -1,0 +1,22 @@
+"""The append-only file has the whole replication stream, and so also the messages that were published long ago."""
+
+import pytest
+
+from tests.support.scripted_node import ScriptedWorld
+
+
+@pytest.mark.parametrize("prefix", ["", "S"])
+def test_a_load_does_not_deliver_old_messages_again(prefix):
+    """Sentinels subscribe during a load. An old hello message would make them name a former primary."""
+    world = ScriptedWorld()
+    node = world.start()
+    replica = world.start(primary=node)
+    replica.wait_for(node)
+    node.run(f"{prefix}PUBLISH news old")
+    node.run("SET key 1")
+    assert any(b"news" in data for name, data in node.storage.files().items() if "incr" in name)
+    subscriber = node.connect()
+    subscriber.run(f"{prefix}SUBSCRIBE news")
+    assert node.run("DEBUG LOADAOF") == b"OK"
+    assert b"old" not in subscriber.send("PING\r\n")
+    world.close()
