@@ -492,3 +492,24 @@ def test_the_deletion_of_an_expired_value_waits_for_the_disk_when_its_write_gets
     stage.load.send(primary, workload, SLOT, is_write=False)
     stage.expect(lambda: write.succeeded, "the reply")
     stage.check()
+
+
+def test_a_receipt_that_shows_a_value_waits_for_the_disk_when_its_write_gets_the_reply(simulate):
+    stage = Stage(simulate(Deployment(appendfsync="always")))
+    primary, operator = stage.primary, stage.system.operator
+    primary.storage.sync_ms, stage.replica.storage.sync_ms = 60, 90
+
+    async def show_the_value():
+        async with operator.connection(primary) as connection:
+            await connection.call("RECEIPTS", "OPEN")
+            await operator.sleep(begin_ms + 70 - stage.system.world.now_ms)
+            await connection.call("EVAL", "redis.call('INCR', 'n'); return redis.call('GET', KEYS[1])", 1, stage.key)
+
+    begin_ms = stage.system.world.now_ms + 300
+    operator.begin(show_the_value())
+    stage.run(300)
+    write = stage.append(primary)
+    # The sync of this write is under way when the first one gets its reply.
+    stage.ask(primary, "SET", "other", 1)
+    stage.expect(lambda: write.succeeded, "the reply")
+    stage.check()

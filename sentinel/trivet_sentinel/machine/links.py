@@ -32,9 +32,10 @@ PROBE_PATIENCE_MS: Final = 150
 SUBSCRIPTION_SILENCE_MS: Final = 6000
 PENDING_MAX: Final = 100
 # A synchronous primary gets this many PINGs within down-after. They are much of the processor time of an idle cluster.
-_OFTEN_PINGS: Final = 10
+_OFTEN_PINGS: Final = 4
 _OFTEN_PENDING_MAX: Final = 10
 _DURATION_DIGITS_MAX: Final = 18
+_FULL: Final = "ERR max number of clients"
 # Requests that are due within this time of each other are sent in one step, so that the process wakes up less often.
 _SLACK_MS: Final = 50
 # With many groups, some request would be due at any time, and each Tick reviews them all. So a request may leave half
@@ -334,7 +335,10 @@ def received(sentinel: Sentinel, link_id: int, reply: Reply) -> bytes | None:
     if link.subscribes and isinstance(reply, list) and len(reply) == 3 and reply[0] == b"message":
         payload: bytes = reply[2]
         return payload
-    if link.pending:
+    if link.is_probed and isinstance(reply, Exception) and str(reply).startswith(_FULL):
+        # The node works for the clients that it has. After a failover, they would fill its successor.
+        link.waiting_since_ms = sentinel.now_ms
+    elif link.pending:
         link.pending.popleft()(reply)
     return None
 

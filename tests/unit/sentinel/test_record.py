@@ -178,16 +178,16 @@ def test_clients_of_the_former_primary_are_closed_after_the_switch(
 def test_a_silent_primary_is_down_soon_after_down_after(harness: SentinelHarness, delay_ms: int) -> None:
     harness.run(delay_ms)
     harness.dead.add(PRIMARY.host)
-    harness.run(1100)
+    harness.run(1250)
     assert harness.event_count("+sdown master") == 1
 
 
-def test_the_primary_gets_ten_pings_within_down_after(harness: SentinelHarness) -> None:
+def test_the_primary_gets_four_pings_within_down_after(harness: SentinelHarness) -> None:
     harness.command("SENTINEL", "SET", "m", "down-after-milliseconds", "4000")
     link = harness.sentinel.groups["m"].primary.link
     before = len(harness.sent(link, "PING"))
     harness.run(4000)
-    assert 9 <= len(harness.sent(link, "PING")) - before <= 12
+    assert 4 <= len(harness.sent(link, "PING")) - before <= 5
 
 
 def test_a_primary_without_its_files_is_down(harness: SentinelHarness) -> None:

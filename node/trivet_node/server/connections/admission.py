@@ -129,7 +129,14 @@ def _redirected(server: Server, client: Client, command: Command, arguments: lis
     if command.uses_shard_channels or (command.name == "exec" and _has_only_channels(client)):
         return channel_redirection(machine.state, client, keys)
     refusal = redirection(machine.state, client, keys, flags, command.name == "migrate")
+    if refusal is not None and shows_missing_key(refusal):
+        return refused_as_unsaved(server, client, command, arguments) or refusal
     return refusal or database_refusal(machine.state, client, keys, command, arguments)
+
+
+def shows_missing_key(error: bytes) -> bool:
+    """Return whether a refusal tells the client that a key is not here, and so shows data."""
+    return error.startswith((b"ASK ", b"TRYAGAIN "))
 
 
 def _has_only_channels(client: Client) -> bool:
