@@ -69,6 +69,11 @@ GROUPS = {
         *(f"node/trivet_node/search/{name}.py" for name in ("arguments", "fields", "*finders", "index", "matching")),
         *(f"node/trivet_node/search/{name}.py" for name in ("proximity", "ranking", "requests", "scorers")),
         *(f"node/trivet_node/search/{name}.py" for name in ("hits", "searching", "views", "words")),
+        *(
+            f"node/trivet_node/search/aggregation/{name}.py"
+            for name in ("cells", "expressions", "functions", "loading")
+        ),
+        *(f"node/trivet_node/search/aggregation/{name}.py" for name in ("reducers", "replies", "steps", "values")),
         *(f"node/trivet_node/search/indexes/{name}.py" for name in ("base", "numbers", "places", "t*", "vectors")),
         *(f"node/trivet_node/search/query/{name}.py" for name in ("filters", "lexer", "options", "pa*", "t*")),
     ],
@@ -82,17 +87,19 @@ GROUPS = {
 # These modules stay interpreted: compiling them takes long, and does not speed up the requests of applications.
 INTERPRETED = [
     # What a cluster rarely does. Redirection is compiled, and so is all that each heartbeat runs in an idle node.
-    *(f"node/trivet_node/cluster/{name}.py" for name in ("administration", "config_file", "description")),
+    *(f"node/trivet_node/cluster/{name}.py" for name in ("administration", "config_file")),
     *(f"node/trivet_node/cluster/{name}.py" for name in ("invariants", "slot_ledger", "slot_migration", "timeline")),
-    "node/trivet_node/commands/cluster/*.py",
+    # All but topology.py, whose commands every client sends.
+    "node/trivet_node/commands/cluster/[!t]*.py",
+    "node/trivet_node/commands/cluster/timeline.py",
     "node/trivet_node/commands/connections/client_list.py",
     "node/trivet_node/commands/debug/*.py",
     "node/trivet_node/commands/keys/migrate.py",
     "node/trivet_node/commands/scripting/functions.py",
     *(f"node/trivet_node/commands/search/{name}.py" for name in ("aggregate", "config", "definitions", "refused")),
     "node/trivet_node/commands/search/hybrid.py",
-    # All but time.py.
-    "node/trivet_node/commands/server/[!t]*.py",
+    # All but info.py and time.py.
+    "node/trivet_node/commands/server/[!it]*.py",
     "node/trivet_node/commands/streams/info.py",
     "node/trivet_node/commands/documentation.py",
     "node/trivet_node/persistence/aof_manifest.py",
@@ -103,9 +110,7 @@ INTERPRETED = [
     # All but usage.py, which each message of the cluster bus asks.
     "node/trivet_node/server/search/cluster/[!u]*.py",
     "node/trivet_node/server/modules.py",
-    # Of INFO, only the section `replication` is compiled: a lock of the client asks for it.
-    *(f"node/trivet_node/server/info/{name}.py" for name in ("commands", "general", "memory*", "persistence")),
-    *(f"node/trivet_node/server/info/{name}.py" for name in ("__init__", "fields", "receipts", "stats")),
+    *(f"node/trivet_node/server/info/{name}.py" for name in ("__init__", "memory_doctor")),
     # Of synchronous replication, only what runs in each burst or for INFO is compiled.
     *(
         f"node/trivet_node/server/synchronous/**/{name}.py"

@@ -7,7 +7,8 @@ from typing import Final
 from trivet_node.search.aggregation.parser import parse_condition, parse_expression
 from trivet_node.search.aggregation.replies import write_table
 from trivet_node.search.aggregation.request import parse_aggregate
-from trivet_node.search.aggregation.values import Fields, Selection
+from trivet_node.search.aggregation.selection import Selection
+from trivet_node.search.aggregation.values import Fields
 from trivet_node.search.definitions import parse_create
 from trivet_node.search.index import Index
 from trivet_node.search.views import View

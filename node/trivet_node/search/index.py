@@ -6,6 +6,7 @@ the old value of a key.
 """
 
 import importlib
+import math
 from array import array
 from typing import Any, Final, cast, final
 
@@ -39,6 +40,8 @@ CHECK_MASK: Final = 1023
 # Without its key: the entry in the table, the number, and the places for key and length.
 _DOCUMENT_BYTES: Final = ENTRY_BYTES + NUMBER_BYTES + 2 * REFERENCE_BYTES
 _EMPTY_FIELD_BYTES: Final = 1024
+_SHARED_VALUES: Final = 1024
+_SHARED_BYTES: Final = 64
 
 
 @final
@@ -55,22 +58,34 @@ class Column:
         if field.is_sortable and field.kind != NUMERIC:
             self.sort_values = []
         self.sort_bytes: int = 0
+        # Equal short values share one object. Otherwise a GROUPBY misses the processor's cache for each document.
+        self._shared: dict[bytes, bytes] = {}
+        # With NUMERIC: the documents whose value the index of numbers does not tell, such as an array, a null or -0.
+        self.irregular: BitMap | None = BitMap() if field.kind == NUMERIC else None
 
     def add_document(self) -> None:
         self.index.add_document()
         if self.sort_values is not None:
             self.sort_values.append(None)
 
-    def put(self, document: int, parsed: object, is_missing: bool, sort_value: float | bytes | None) -> None:
+    def put(self, document: int, parsed: object, values: list[object], sort_value: float | bytes | None) -> None:
         self.index.put(document, parsed)
         if self.missing is not None:
-            if is_missing:
-                self.missing.add(document)
-            else:
-                self.missing.discard(document)
+            _mark(self.missing, document, not values)
+        if self.irregular is not None:
+            _mark(self.irregular, document, bool(values) and not _is_plain_number(values[0]))
         if self.sort_values is not None:
             self.sort_bytes += _sort_bytes(sort_value) - _sort_bytes(self.sort_values[document])
+            if isinstance(sort_value, bytes) and len(sort_value) <= _SHARED_BYTES:
+                if len(self._shared) >= _SHARED_VALUES:
+                    self._shared.clear()
+                sort_value = self._shared.setdefault(sort_value, sort_value)
             self.sort_values[document] = sort_value
+
+    def remove(self, document: int) -> None:
+        self.put(document, None, [], None)
+        if self.missing is not None:
+            self.missing.discard(document)
 
     def used_bytes(self) -> int:
         return _EMPTY_FIELD_BYTES + self.index.used_bytes() + self.sort_bytes
@@ -170,7 +185,7 @@ class Index:
         document = cast(int, number)
         self._note_change(document)
         for column in self.columns:
-            column.put(document, None, False, None)
+            column.remove(document)
         self._set_length(document, 0)
         self.own_scores.pop(document, None)
         self._numbers.remove(key)
@@ -180,6 +195,10 @@ class Index:
         self._free.append(document)
         if self._slots is not None:
             self._slots.count(key, -1)
+
+    def document_of(self, key: bytes) -> int:
+        """The index must have the key."""
+        return cast(int, self._numbers.get(key))
 
     def documents_of(self, keys: list[bytes]) -> BitMap:
         numbers = [self._numbers.get(key) for key in keys]
@@ -258,7 +277,7 @@ class Index:
         self._note_change(document)
         for at, column in enumerate(self.columns):
             sort_value = None if column.sort_values is None else column.reader.sort_value(found)
-            column.put(document, parsed[at], not values[at], sort_value)
+            column.put(document, parsed[at], values[at], sort_value)
         length = 0
         for text in self.texts:
             length += text.length(parsed[text.field.position])
@@ -326,6 +345,21 @@ def _new_field_index(definition: IndexDefinition, field: FieldDefinition) -> Fie
         return PlaceIndex(field)
     index: FieldIndex = _vector_module().VectorIndex(field)
     return index
+
+
+def _mark(documents: BitMap, document: int, is_member: bool) -> None:
+    if is_member:
+        documents.add(document)
+    else:
+        documents.discard(document)
+
+
+def _is_plain_number(value: object) -> bool:
+    if isinstance(value, bytes):
+        return not value.startswith(b"-") or parse_double(value) != 0.0
+    if isinstance(value, float):
+        return value != 0.0 or math.copysign(1.0, value) > 0.0
+    return isinstance(value, int)
 
 
 def _sort_bytes(value: float | bytes | None) -> int:

@@ -11,12 +11,11 @@ from trivet_node.search.index import Index
 from trivet_node.search.matching import Matches
 from trivet_node.search.ranking import Hit, Page
 from trivet_node.search.scans import Leaders, find_leaders
-from trivet_node.search.turns import Work, mapped_in_turns, sorted_in_turns
+from trivet_node.search.turns import Work, mapped_in_turns, release_in_turns, sorted_in_turns
 from trivet_node.search.views import View
 from trivet_node.values.allocation import REFERENCE_BYTES
 from trivet_wire.replies import ReplyBuffer
 
-_decode_hit: Final = parts.item_decoder(parts.HIT)
 # Stands for each row that LIMIT skips, if no other part is merged.
 _SKIPPED: Final = Hit(b"", 0.0, 0.0, None, [])
 
@@ -66,13 +65,18 @@ class _HitMaker:
 
 
 def encode(page: Page) -> Work[bytes]:
-    encoded = yield from mapped_in_turns(page.hits, lambda hit: parts.encode_item(hit.as_tuple()))
-    return parts.encode((page.total, parts.list_of(encoded), page.best_score))
+    items = yield from mapped_in_turns(page.hits, Hit.as_tuple)
+    encoded = yield from parts.encode_items(items)
+    yield from release_in_turns(items)
+    return parts.encode((page.total, encoded, page.best_score))
 
 
 def decode(data: bytes) -> Work[Page]:
     total, items, best_score = parts.decode(data, parts.RAW_PAGE)
-    return Page(total, (yield from mapped_in_turns(items, lambda item: Hit(*_decode_hit(item)))), best_score)
+    items = yield from parts.decode_items(items, parts.HITS)
+    hits = yield from mapped_in_turns(items, lambda item: Hit(*item))
+    yield from release_in_turns(items)
+    return Page(total, hits, best_score)
 
 
 def merge(plan: HitPlan, pages: list[Page]) -> Work[Page]:

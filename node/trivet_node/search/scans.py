@@ -111,6 +111,8 @@ class Scan(ABC):
         self._changed: dict[int, bytes] = {}
         # The documents that have changed since the scan began. follow() has dealt with them.
         self._followed = BitMap()
+        # Whether add() gets documents that have changed.
+        self.is_following = False
 
     @abstractmethod
     def add(self, matches: Matches) -> None:
@@ -154,7 +156,9 @@ class Scan(ABC):
             self.forget(document, key)
         self._changed.clear()
         self._followed |= documents
+        self.is_following = True
         self.add(self.matches_among(documents & self._index.documents))
+        self.is_following = False
 
     def matches_among(self, documents: BitMap) -> Matches:
         """Run the query on some documents. With KNN, measure all that pass the filter."""

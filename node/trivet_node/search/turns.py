@@ -4,25 +4,22 @@ Such work is a generator, which yields after each piece of about a millisecond a
 pieces at a time. Code that cannot wait, such as a script, runs all of them with finished().
 """
 
-import heapq
 from collections.abc import Callable, Generator
-from itertools import islice
 from typing import Any, Final, TypeAlias, TypeVar, final
 
 from trivet_node.metrics.clock import Clock
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.progress import PROGRESS, sorting_steps
 
 T = TypeVar("T")
 Work: TypeAlias = Generator[None, None, T]
 
-# A turn also ends after one piece for this many microseconds, because the clock of a simulation stands still.
+# A piece counts as this long if the clock shows no time for it, because that of a simulation stands still.
 _PIECE_US: Final = 500
 # Work that has not ended after this many turns is long.
 _SHORT_TURNS_MAX: Final = 15
 # Work that had to begin again this often no longer pauses. Otherwise a series of slot moves could keep it from ending.
 _RESTARTS_MAX: Final = 2
 _SORTED_AT_ONCE: Final = 4096
-_MERGED_AT_ONCE: Final = 1024
 _MAPPED_AT_ONCE: Final = 512
 _FREED_AT_ONCE: Final = 2048
 
@@ -63,12 +60,12 @@ class Turns:
         if self._restarts >= _RESTARTS_MAX:
             self.result = finished(self._work)
             return True
-        end_us = self._clock.lap_us() + turn_us
+        now_us, worked_us = self._clock.lap_us(), 0
         try:
-            for _ in range(turn_us // _PIECE_US):
+            while worked_us < turn_us:
                 next(self._work)
-                if self._clock.lap_us() >= end_us:
-                    break
+                before_us, now_us = now_us, self._clock.lap_us()
+                worked_us += now_us - before_us if now_us > before_us else _PIECE_US
         except StopIteration as end:
             self.result = end.value
             return True
@@ -94,15 +91,8 @@ def sorted_in_turns(items: list[T], key: Any, reverse: bool = False) -> Work[lis
     """Do the same as sorted()."""
     if len(items) <= _SORTED_AT_ONCE:
         return sorted(items, key=key, reverse=reverse)
-    runs = []
-    for start in range(0, len(items), _SORTED_AT_ONCE):
-        runs.append(sorted(items[start : start + _SORTED_AT_ONCE], key=key, reverse=reverse))
-        yield
-    merged = heapq.merge(*runs, key=key, reverse=reverse)
     result: list[T] = []
-    while len(result) < len(items):
-        result += islice(merged, _MERGED_AT_ONCE)
-        yield
+    yield from sorting_steps(items, key, reverse, _SORTED_AT_ONCE, result)
     return result
 
 

@@ -18,8 +18,9 @@ from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
+from trivet_node.search.aggregation.cells import Row
 from trivet_node.search.aggregation.replies import write_in_turns
-from trivet_node.search.aggregation.steps import MAX_MEMORY_BYTES, ROW_BYTES, Row, Table
+from trivet_node.search.aggregation.steps import MAX_MEMORY_BYTES, ROW_BYTES, Table
 from trivet_node.search.requests import MAX_IDLE_MS, CursorOptions
 from trivet_node.search.turns import Work, release_in_turns
 from trivet_node.values.allocation import REFERENCE_BYTES

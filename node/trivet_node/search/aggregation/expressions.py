@@ -6,7 +6,6 @@ A run of operators, such as a+b-c or a||b||c, is one node, so that only nesting 
 
 import math
 import operator
-from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
@@ -66,9 +65,9 @@ COMPARISONS: Final[dict[bytes, Callable[[Plain, Plain], bool]]] = {
 }
 
 
-class Expression(ABC):
-    @abstractmethod
-    def evaluate(self, fields: Fields) -> Plain: ...
+class Expression:
+    def evaluate(self, fields: Fields) -> Plain:
+        raise NotImplementedError
 
     def result(self, fields: Fields) -> Value:
         """Return what APPLY stores."""

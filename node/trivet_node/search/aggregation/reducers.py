@@ -3,23 +3,24 @@
 A reducer gets the rows in the order of the pipeline, which is the same on every node, so that even a sum's rounding is.
 Reducers of numbers skip values that are none. QUANTILE and COUNT_DISTINCTISH are exact, where RediSearch estimates.
 
-A reducer has two halves, so that a large group can take turns. `extract` does the slow work, and gets some of the rows
-at a time. `reduce` gets all that `extract` has returned, in one list.
+A reducer has two halves, so that a large group can take turns. `extract` does the slow work, and gets the columns of
+its properties and some places in them at a time. `reduce` gets all that `extract` has returned, in one list.
 """
 
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from random import Random
 from typing import Any, Final, TypeAlias
 
-from trivet_node.search.aggregation.values import Fields, Value, identity, members, plain, sort_key, to_number
+from trivet_node.search.aggregation.cells import ABSENT
+from trivet_node.search.aggregation.values import Value, identity, members, plain, sort_key, to_number
 from trivet_node.search.arguments import Arguments, shown, unsupported
 from trivet_node.values.progress import sort_in_runs, with_progress
 from trivet_wire.errors import CommandError
 
-Extract: TypeAlias = Callable[[list[Fields]], list[Any]]
+Extract: TypeAlias = Callable[[list[list[Value]], list[int]], list[Any]]
 Reduce: TypeAlias = Callable[[list[Any], Random], Value]
 # The properties that a reducer reads, and its halves.
 _Parsed: TypeAlias = tuple[list[bytes], Extract, Reduce]
@@ -37,12 +38,17 @@ class Reducer:
     reduce: Reduce
 
 
-def _numbers(values: Iterable[Value]) -> list[float]:
+def _numbers(values: list[Value]) -> list[float]:
     return [number for value in values if (number := to_number(value)) is not None]
 
 
 def _flattened(values: list[Value]) -> list[Value]:
     return [member for value in with_progress(values) for member in members(value)]
+
+
+def _all_numbers(values: list[Value]) -> list[float]:
+    """Return also the numbers in lists."""
+    return [number for value in with_progress(_flattened(values)) if (number := to_number(value)) is not None]
 
 
 def _total(numbers: list[float]) -> float:
@@ -90,20 +96,20 @@ _OF_VALUES: Final[dict[bytes, tuple[Callable[[list[Value]], list[Any]], Callable
     # NaN is neither less nor greater than the first number, so it never wins.
     b"MIN": (_numbers, lambda numbers: min([math.inf, *numbers])),
     b"MAX": (_numbers, lambda numbers: max([-math.inf, *numbers])),
-    b"STDDEV": (lambda values: _numbers(with_progress(_flattened(values))), _deviation),
+    b"STDDEV": (_all_numbers, _deviation),
     b"COUNT_DISTINCT": (_identities, _count_distinct),
     b"COUNT_DISTINCTISH": (_identities, _count_distinct),
     b"TOLIST": (_identified, _distinct),
 }
 
 
-def _column(rows: list[Fields], name: bytes) -> list[Value]:
-    return [fields[name] for fields in rows if name in fields]
+def _values(column: list[Value], places: list[int]) -> list[Value]:
+    return [value for at in places if (value := column[at]) is not ABSENT]
 
 
-def _ordered_numbers(name: bytes, rows: list[Fields]) -> list[float]:
+def _ordered_numbers(columns: list[list[Value]], places: list[int]) -> list[float]:
     """Sorted pieces make the sorting of all numbers faster."""
-    numbers = _numbers(with_progress(_flattened(_column(rows, name))))
+    numbers = _all_numbers(_values(columns[0], places))
     return sort_in_runs([number for number in numbers if not math.isnan(number)])
 
 
@@ -112,10 +118,15 @@ def _quantile(share: float, numbers: list[float], _: Random) -> Value:
     return sort_in_runs(numbers)[max(math.ceil(share * len(numbers)) - 1, 0)] if numbers else math.nan
 
 
-def _first_by(by: bytes, descending: bool, rows: list[Fields]) -> Fields:
-    candidates = [fields for fields in rows if plain(fields.get(by)) is not None]
+def _first_by(descending: bool, pairs: list[Any]) -> Any:
+    """Return the pair of values whose second comes first."""
+    candidates = [pair for pair in pairs if plain(pair[1]) is not None]
     best = max if descending else min
-    return best(candidates, key=lambda fields: sort_key(fields[by]), default=rows[0])
+    return best(candidates, key=lambda pair: sort_key(pair[1]), default=pairs[0])
+
+
+def _or_null(value: Value) -> Value:
+    return None if value is ABSENT else value
 
 
 def _sample(size: int, values: list[Value], random: Random) -> Value:
@@ -131,12 +142,12 @@ def _read_property(function: bytes, reader: Arguments) -> bytes:
 def _read_count(function: bytes, reader: Arguments) -> _Parsed:
     if reader.remaining():
         raise CommandError(b"Count accepts 0 values only")
-    return [], lambda rows: rows, lambda rows, _: float(len(rows))
+    return [], lambda _, places: places, lambda places, _: float(len(places))
 
 
 def _read_simple(function: bytes, reader: Arguments) -> _Parsed:
     name, (extract, reduce) = _read_property(function, reader), _OF_VALUES[function.upper()]
-    return [name], lambda rows: extract(_column(rows, name)), lambda items, _: reduce(items)
+    return [name], lambda columns, places: extract(_values(columns[0], places)), lambda items, _: reduce(items)
 
 
 def _read_quantile(function: bytes, reader: Arguments) -> _Parsed:
@@ -145,24 +156,28 @@ def _read_quantile(function: bytes, reader: Arguments) -> _Parsed:
         raise CommandError(b"Percentage must be between 0.0 and 1.0")
     if reader.remaining() and not 1 <= reader.integer(b"<resolution>") <= _MAX_SAMPLE:
         raise CommandError(b"Invalid resolution")
-    return [name], partial(_ordered_numbers, name), partial(_quantile, share)
+    return [name], _ordered_numbers, partial(_quantile, share)
 
 
 def _read_first_value(function: bytes, reader: Arguments) -> _Parsed:
     name = _read_property(function, reader)
     if not reader.accept(b"BY"):
-        return [name], lambda rows: rows[:1], lambda rows, _: rows[0].get(name)
+        return [name], lambda columns, places: [columns[0][places[0]]], lambda values, _: _or_null(values[0])
     by = _read_property(function, reader)
     descending = not reader.accept(b"ASC") and reader.accept(b"DESC")
-    first = partial(_first_by, by, descending)
-    return [name, by], lambda rows: [first(rows)], lambda rows, _: first(rows).get(name)
+    first = partial(_first_by, descending)
+    return (
+        [name, by],
+        lambda columns, places: [first([(columns[0][at], columns[1][at]) for at in places])],
+        lambda pairs, _: _or_null(first(pairs)[0]),
+    )
 
 
 def _read_sample(function: bytes, reader: Arguments) -> _Parsed:
     name, size = _read_property(function, reader), reader.integer(b"<sample size>")
     if size > _MAX_SAMPLE:
         raise CommandError(b"Sample size too large")
-    return [name], lambda rows: _column(rows, name), partial(_sample, size)
+    return [name], lambda columns, places: _values(columns[0], places), partial(_sample, size)
 
 
 _READERS: Final[dict[bytes, Callable[[bytes, Arguments], _Parsed]]] = {
@@ -191,7 +206,7 @@ def read_reducer(reader: Arguments) -> Reducer:
 
 
 def _generated_alias(function: bytes, arguments: list[bytes]) -> bytes:
-    return (b"__generated_alias" + function + b",".join(argument.lstrip(b"@") for argument in arguments)).lower()
+    return (b"__generated_alias" + function + b",".join([argument.lstrip(b"@") for argument in arguments])).lower()
 
 
 def unknown_argument(argument: bytes, position: int, place: bytes) -> CommandError:

@@ -1,7 +1,8 @@
 """Writes the rows of an aggregation. Numbers are texts in both protocols."""
 
+from trivet_node.search.aggregation.selection import Selection
 from trivet_node.search.aggregation.steps import Table
-from trivet_node.search.aggregation.values import Fields, Selection, Value, to_text
+from trivet_node.search.aggregation.values import Fields, Value, to_text
 from trivet_node.search.turns import Work, finished, mapped_in_turns
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.replies import RESP2, ReplyBuffer

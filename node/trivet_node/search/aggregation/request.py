@@ -4,6 +4,8 @@ A shard turns its matches into rows, and runs the steps that need no other shard
 SORTBY or LIMIT behind them, of which it keeps all rows that may survive. It loads the fields that these steps do not
 need only afterwards, for the rows that are left. The merge runs that SORTBY or LIMIT again, and all later steps.
 
+If a GROUPBY follows and no other part will be merged, the part stays in columns (cells.py), which GROUPBY reads.
+
 After a KNN query, a shard runs no step, because only the merge knows which rows are among the k nearest.
 
 The methods that return Work do the same in turns (search/turns.py). Only a part reads documents, which can change
@@ -12,18 +14,21 @@ between two turns: a scan follows them (search/scans.py). The merge has rows of 
 
 from collections.abc import Callable
 from functools import partial
+from itertools import chain
 from operator import itemgetter
 from random import Random
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, Final, cast, final
 
 from trivet_node.search import parts
+from trivet_node.search.aggregation.cells import Cells, Row
 from trivet_node.search.aggregation.columns import Columns
-from trivet_node.search.aggregation.current_rows import CurrentRows
-from trivet_node.search.aggregation.loading import Loader
+from trivet_node.search.aggregation.current_rows import CurrentCells, CurrentRows
+from trivet_node.search.aggregation.loading import SCORE, Loader, cells_for
 from trivet_node.search.aggregation.replies import write_in_turns
-from trivet_node.search.aggregation.steps import ROW_BYTES, Arrange, Budget, Filter, Group, Row, Step, Table
+from trivet_node.search.aggregation.selection import Selection
+from trivet_node.search.aggregation.steps import Arrange, Budget, Filter, Group, RowStep, Step, Table
 from trivet_node.search.aggregation.syntax import Statement
-from trivet_node.search.aggregation.values import Selection, sort_key
+from trivet_node.search.aggregation.values import in_order, sort_key
 from trivet_node.search.definitions import IndexDefinition
 from trivet_node.search.matching import Matches, find_matches, needed_fields
 from trivet_node.search.query.parser import parse_query
@@ -39,15 +44,16 @@ from trivet_wire.replies import ReplyBuffer
 if TYPE_CHECKING:
     from trivet_node.search.index import Index
 
-_SCORE: Final = b"__score"
 # About the microseconds for a row on its way through a short pipeline.
 _ROW_US: Final = 10
+# In columns, a row takes about one for each step, and this many more if its document must be read.
+_READ_US: Final = 2
 # If a SORTBY or LIMIT keeps no more rows than this, a part that takes turns loads their other fields at its end.
 _FEW_ROWS: Final = 2000
 # Only GROUPBY draws random numbers, and no shard runs it.
 _NO_DRAWS: Final = Random(0)
 # The only lists in a part's rows are those of split(), because no shard runs GROUPBY.
-_decode_row: Final = parts.item_decoder(tuple[bytes, dict[bytes, float | bytes | tuple[bytes, ...] | Selection | None]])
+_ROWS: Final[Any] = list[tuple[bytes, dict[bytes, float | bytes | tuple[bytes, ...] | Selection | None]]]
 
 
 @final
@@ -66,7 +72,7 @@ class AggregateRequest(Request[Table, Table]):
         self.defers_rows = False
         self._keys: list[bytes] | None = None
         columns = self._columns = Columns(
-            definition, self._query.distance_names + ([_SCORE] if self._adds_scores else [])
+            definition, self._query.distance_names + ([SCORE] if self._adds_scores else [])
         )
         for step in statement.steps:
             columns.add(step)
@@ -96,7 +102,8 @@ class AggregateRequest(Request[Table, Table]):
         loader = Loader(self.definition, self.dialect, self._columns.sources, self._columns.loads_all)
         steps = [step for step in self._columns.steps if not isinstance(step, Arrange)]
         table = Table([(key, found[key]) for key in keys if key in found], 0)
-        _load_and_run(table, loader, steps, view, budget)
+        loader.load(table.rows, index, view, budget)
+        _run(steps, table, budget)
         return [self._in_order(row) for row in with_progress(table.rows)]
 
     def limit_to(self, keys: list[bytes]) -> None:
@@ -108,9 +115,7 @@ class AggregateRequest(Request[Table, Table]):
         budget = Budget(check_time)
         found = dict(row for part in parts for row in part.rows)
         table = Table([(key, found[key]) for key in keys if key in found], 0)
-        for step in _divide(self._columns.steps)[1]:
-            if not isinstance(step, Arrange):
-                step.run(table, budget, _NO_DRAWS)
+        _run([step for step in _divide(self._columns.steps)[1] if not isinstance(step, Arrange)], table, budget)
         return [self._in_order(row) for row in table.rows]
 
     def _loaders(self, steps: list[Step] | None) -> tuple[Loader, Loader]:
@@ -129,26 +134,38 @@ class AggregateRequest(Request[Table, Table]):
     def run_part(self, index: "Index", view: View) -> Table:
         budget = Budget(view.check_time)
         matches = find_matches(index, self._query, view, None if self._keys is None else index.documents_of(self._keys))
+        if self._stays_in_cells(view):
+            reads = self._early.reads_documents(index) or self._late.reads_documents(index)
+            view.expect_work(len(matches) * (1 + len(self._part_steps) + (_READ_US if reads else 0)))
+            cells = self._cells(view, budget, matches, sorts=True)
+            return Table([], len(cells.places), cells)
         view.expect_work(len(matches) * _ROW_US)
         rows = sort_in_runs(self._rows(matches, budget), itemgetter(0))
         table = Table(rows, len(rows))
-        _load_and_run(table, self._early, self._part_steps, view, budget)
-        self._late.load(table.rows, view, budget)
+        self._early.load(rows, index, view, budget)
+        _run(self._part_steps, table, budget)
+        self._late.load(table.rows, index, view, budget)
         return table
 
     def part_in_turns(self, index: "Index", view: View) -> Work[Table]:
         budget, nearest = Budget(view.check_time), self._query.nearest
         if self._keys is not None:
             view = view.limited_to(self._keys)
+        if self._stays_in_cells(view):
+            cells = yield from CurrentCells(
+                index, self._query, view, partial(self._cells, view, budget), budget
+            ).cells()
+            return Table([], len(cells.places), cells)
         row_steps = [step for step in self._part_steps if not isinstance(step, Arrange)]
         arrange = next((step for step in self._part_steps if isinstance(step, Arrange)), None)
         keeps_few = arrange is not None and arrange.limit <= _FEW_ROWS
 
         def make(matches: Matches) -> list[Row]:
             table = Table(self._rows(matches, budget), len(matches))
-            _load_and_run(table, self._early, row_steps, view, budget)
+            self._early.load(table.rows, index, view, budget)
+            _run(row_steps, table, budget)
             if not keeps_few:
-                self._late.load(table.rows, view, budget)
+                self._late.load(table.rows, index, view, budget)
             return table.rows
 
         rows: list[Row] = []
@@ -164,7 +181,7 @@ class AggregateRequest(Request[Table, Table]):
         current.only_keys = self._keys
         if arrange is not None and keeps_few:
             rows = yield from following([current], current.first(arrange, _NO_DRAWS))
-            self._late.load(rows, view, budget)
+            self._late.load(rows, index, view, budget)
         else:
             yield from following([current], current.run())
         unsorted = list(current.rows.items())
@@ -178,27 +195,33 @@ class AggregateRequest(Request[Table, Table]):
         return table
 
     def _rows(self, matches: Matches, budget: Budget) -> list[Row]:
-        """Return a row for each match, in their order."""
-        budget.spend(0, len(matches) * ROW_BYTES)
-        rows: list[Row] = [(key, {}) for key in with_progress(matches.keys())]
-        for name in self._query.distance_names:
-            for (_, fields), distance in zip(with_progress(rows), matches.distances(name), strict=True):
-                if distance is not None:
-                    fields[name] = distance
-        if self._adds_scores:
-            for (_, fields), score in zip(with_progress(rows), matches.scores(), strict=True):
-                fields[_SCORE] = score
-        return rows
+        return cells_for(matches, self._query.distance_names, self._adds_scores, budget).rows()
+
+    def _stays_in_cells(self, view: View) -> bool:
+        is_grouped = bool(self._merge_steps) and isinstance(self._merge_steps[0], Group)
+        return is_grouped and view.is_only_part and self._query.nearest is None
+
+    def _cells(self, view: View, budget: Budget, matches: Matches, sorts: bool = False) -> Cells:
+        """Load the matches, and run the steps of the part. `sorts`: in the order of their keys."""
+        cells = cells_for(matches, self._query.distance_names, self._adds_scores, budget)
+        budget.spend_on_cells(len(matches), len(self._columns.sources) + len(self._part_steps))
+        index, documents = matches.search.index, matches.documents.to_array()
+        if sorts:
+            cells.places = sort_in_runs(cells.places, cells.keys.__getitem__)
+        self._early.fill(cells, documents, index, view, budget)
+        for step in self._part_steps:
+            cast(RowStep, step).run_on(cells, budget)
+        self._late.fill(cells, documents, index, view, budget)
+        return cells
 
     def encode_in_turns(self, part: Table) -> Work[bytes]:
-        encoded = yield from mapped_in_turns(part.rows, parts.encode_item)
-        return parts.encode((part.total, parts.list_of(encoded)))
+        return parts.encode((part.total, (yield from parts.encode_items(part.rows))))
 
     def decode_in_turns(self, data: bytes) -> Work[Table]:
         total, items = parts.decode(data, parts.ROWS)
         if total < len(items):
             raise CommandError(parts.UNREADABLE)
-        return Table((yield from mapped_in_turns(items, _decode_row)), total)
+        return Table((yield from parts.decode_items(items, _ROWS)), total)
 
     def merge_in_turns(self, parts: list[Table], check_time: Callable[[], None], random: Random) -> Work[Table]:
         budget = Budget(check_time)
@@ -215,20 +238,19 @@ class AggregateRequest(Request[Table, Table]):
         return table
 
     def _joined(self, parts: list[Table]) -> Work[Table]:
-        rows = [row for part in parts for row in part.rows]
+        rows = list(chain.from_iterable(part.rows for part in parts))
         # A single part is in the order of its keys, or of the SORTBY that the merge begins with.
         if len(parts) > 1:
             rows = yield from sorted_in_turns(rows, itemgetter(0))
         nearest = self._query.nearest
         if nearest is None:
-            return Table(rows, sum(part.total for part in parts))
+            return Table(rows, sum(part.total for part in parts), parts[0].cells if parts else None)
         rows = yield from sorted_in_turns(rows, lambda row: sort_key(row[1].get(nearest.name)))
         return Table(rows[: nearest.count], min(len(rows), nearest.count))
 
     def _in_order(self, row: Row) -> Row:
         """Put the named fields in the order in which the pipeline has named them, before those of LOAD *."""
-        key, fields = row
-        return key, {name: fields[name] for name in self._names if name in fields} | fields
+        return row[0], in_order(row[1], self._names)
 
     def write_in_turns(self, reply: ReplyBuffer, result: Table) -> Work[None]:
         return write_in_turns(reply, result)
@@ -248,8 +270,7 @@ def _divide(steps: list[Step]) -> tuple[list[Step], list[Step]]:
     return steps, []
 
 
-def _load_and_run(table: Table, loader: Loader, steps: list[Step], view: View, budget: Budget) -> None:
-    loader.load(table.rows, view, budget)
+def _run(steps: list[Step], table: Table, budget: Budget) -> None:
     for step in steps:
         step.run(table, budget, _NO_DRAWS)
 

@@ -6,22 +6,29 @@ their first rows. So a result depends neither on the order of writes nor on how 
 
 import itertools
 import math
-from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from operator import itemgetter
 from random import Random
-from typing import Any, Final, TypeAlias, final
+from typing import Any, Final, final
 
+from trivet_node.search.aggregation.cells import ABSENT, Cells, Row, cells_of
 from trivet_node.search.aggregation.expressions import Formula
 from trivet_node.search.aggregation.reducers import Reducer
-from trivet_node.search.aggregation.values import Fields, Value, identity, is_true, members, sort_key, value_bytes
-from trivet_node.search.turns import Work, finished, sorted_in_turns
+from trivet_node.search.aggregation.values import (
+    Fields,
+    SortKey,
+    Value,
+    identity,
+    is_true,
+    members,
+    sort_key,
+    value_bytes,
+)
+from trivet_node.search.turns import Work, finished, release_in_turns, sorted_in_turns
+from trivet_node.values.allocation import REFERENCE_BYTES
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.errors import CommandError
-
-# The key of the row's document, which is empty for a group, and the row's fields.
-Row: TypeAlias = tuple[bytes, Fields]
 
 MAX_GROUPS: Final = 1_000_000
 MAX_MEMORY_BYTES: Final = 512 << 20
@@ -34,6 +41,7 @@ _DEFAULT_LIMIT: Final = 10
 _WORK_BETWEEN_CHECKS: Final = 1000
 _BYTES_IN_A_UNIT: Final = 256
 _REDUCED_AT_ONCE: Final = 1024
+_COMPARED_AT_ONCE: Final = 2048
 
 
 def row_bytes(row: Row) -> int:
@@ -59,6 +67,10 @@ class Budget:
         self._work += work + size_bytes // _BYTES_IN_A_UNIT
         if self._work >= _WORK_BETWEEN_CHECKS:
             self.check_time()
+
+    def spend_on_cells(self, rows: int, columns: int) -> None:
+        """Pay for the cells that ROW_BYTES does not cover. They take memory even if they stay empty."""
+        self.spend(0, rows * max(0, columns * REFERENCE_BYTES - ROW_BYTES))
 
     def give_back(self, row: Row) -> None:
         """Take back the memory of a row whose document has changed. Otherwise steady writes would use up the limit."""
@@ -88,75 +100,102 @@ class Table:
     rows: list[Row]
     # The number of documents or groups, less those that FILTER has dropped. LIMIT and MAX do not lower it.
     total: int
+    # Takes the place of `rows` on the way from the only part to a GROUPBY.
+    cells: Cells | None = None
 
 
-class Step(ABC):
-    @abstractmethod
+class Step:
     def names(self) -> list[bytes]:
         """Return the properties that the step reads."""
+        raise NotImplementedError
 
-    @abstractmethod
     def work(self, table: Table, budget: Budget, random: Random) -> Work[None]:
         """Raises CommandError."""
+        raise NotImplementedError
 
     def run(self, table: Table, budget: Budget, random: Random) -> None:
         """Do all the work without a pause."""
         finished(self.work(table, budget, random))
 
 
-@dataclass
-class Apply(Step):
-    formula: Formula
-    alias: bytes
+class RowStep(Step):
+    """A step that looks at one row at a time."""
 
-    def names(self) -> list[bytes]:
-        return self.formula.names
-
-    def work(self, table: Table, budget: Budget, random: Random) -> Work[None]:
-        for _, fields in table.rows:
-            budget.spend_on(self.formula, fields)
-            value = fields[self.alias] = self.formula.root.result(fields)
-            budget.spend(0, value_bytes(value))
-            if budget.ends_piece():
-                yield
-
-
-@dataclass
-class Filter(Step):
-    formula: Formula
-
-    def names(self) -> list[bytes]:
-        return self.formula.names
+    def change(self, fields: Fields, budget: Budget) -> bool:
+        """Return whether the row stays."""
+        raise NotImplementedError
 
     def work(self, table: Table, budget: Budget, random: Random) -> Work[None]:
         kept = []
         for row in table.rows:
-            budget.spend_on(self.formula, row[1])
-            if is_true(self.formula.root.evaluate(row[1])):
+            if self.change(row[1], budget):
                 kept.append(row)
             if budget.ends_piece():
                 yield
         table.total -= len(table.rows) - len(kept)
         table.rows = kept
 
+    def run_on(self, cells: Cells, budget: Budget) -> None:
+        read = [(name, cells.column(name)) for name in self.names()]
+        name = self.alias if isinstance(self, (Apply, Rename)) else b""
+        written = cells.column(name) if isinstance(self, (Apply, Rename)) else None
+        fields: Fields = {}
+        kept = []
+        for at in cells.places:
+            for each, values in read:
+                if values[at] is ABSENT:
+                    fields.pop(each, None)
+                else:
+                    fields[each] = values[at]
+            if self.change(fields, budget):
+                kept.append(at)
+            if written is not None:
+                written[at] = fields.pop(name, written[at])
+        cells.places = kept
+
 
 @dataclass
-class Rename(Step):
+class Apply(RowStep):
+    formula: Formula
+    alias: bytes
+
+    def names(self) -> list[bytes]:
+        return self.formula.names
+
+    def change(self, fields: Fields, budget: Budget) -> bool:
+        budget.spend_on(self.formula, fields)
+        value = fields[self.alias] = self.formula.root.result(fields)
+        budget.spend(0, value_bytes(value))
+        return True
+
+
+@dataclass
+class Filter(RowStep):
+    formula: Formula
+
+    def names(self) -> list[bytes]:
+        return self.formula.names
+
+    def change(self, fields: Fields, budget: Budget) -> bool:
+        budget.spend_on(self.formula, fields)
+        return is_true(self.formula.root.evaluate(fields))
+
+
+@dataclass
+class Rename(RowStep):
     """Lets a value take the place of another in the middle of the pipeline, although both were loaded at its start."""
 
     old: bytes
-    new: bytes
+    alias: bytes
 
     def names(self) -> list[bytes]:
         return [self.old]
 
-    def work(self, table: Table, budget: Budget, random: Random) -> Work[None]:
-        for _, fields in table.rows:
-            if self.old in fields:
-                fields[self.new] = fields.pop(self.old)
-            budget.spend(1)
-            if budget.ends_piece():
-                yield
+    def change(self, fields: Fields, budget: Budget) -> bool:
+        if self.old in fields:
+            fields[self.alias] = fields.pop(self.old)
+        budget.spend(1)
+        return True
 
 
 @dataclass
@@ -181,11 +220,36 @@ class Arrange(Step):
     def work(self, table: Table, budget: Budget, random: Random) -> Work[None]:
         rows = table.rows
         if self.order and self.limit:
+            if self.offset + self.limit < min(len(rows), _COMPARED_AT_ONCE):
+                budget.spend(len(rows))
+                rows = yield from _contenders(rows, self.offset + self.limit, *self.order[0])
             rows = yield from sorted_in_turns(rows, itemgetter(0), reverse=self.order[-1][1])
             for name, descending in reversed(self.order):
                 budget.spend(len(rows))
                 rows = yield from _sorted_by(rows, name, descending)
         table.rows = rows[self.offset : self.offset + self.limit]
+
+
+def _contenders(rows: list[Row], count: int, name: bytes, descending: bool) -> Work[list[Row]]:
+    """Drop most of the rows that this property alone puts behind the first `count`, so that they need no sorting."""
+    kept: list[Row] = []
+    first: list[SortKey] = []
+    # The last of the first `count` so far.
+    edge: SortKey | None = None
+    for start in range(0, len(rows), _COMPARED_AT_ONCE):
+        for row in rows[start : start + _COMPARED_AT_ONCE]:
+            if name in row[1]:
+                key = sort_key(row[1][name])
+                if edge is None or (key >= edge if descending else key <= edge):
+                    first.append(key)
+                    kept.append(row)
+            elif edge is None:
+                kept.append(row)
+            if len(first) > 2 * count:
+                first = sorted(first, reverse=descending)[:count]
+                edge = first[-1]
+        yield
+    return kept
 
 
 def _sorted_by(rows: list[Row], name: bytes, descending: bool) -> Work[list[Row]]:
@@ -206,17 +270,20 @@ class Group(Step):
         return self.properties + [name for reducer in self.reducers for name in reducer.names]
 
     def work(self, table: Table, budget: Budget, random: Random) -> Work[None]:
-        rows: list[Row] = []
-        groups = yield from self._groups(table.rows, budget)
+        cells = table.cells
+        if cells is None:
+            cells = yield from self._cells_of(table.rows, budget)
+        groups = yield from self._groups(cells, budget)
         groups.reverse()
+        inputs = [(reducer, [cells.column(name) for name in reducer.names]) for reducer in self.reducers]
+        rows: list[Row] = []
         while groups:
-            values, group = groups.pop()
-            fields: Fields = dict(zip(self.properties, values, strict=True))
-            for reducer in self.reducers:
+            fields, places = groups.pop()
+            for reducer, columns in inputs:
                 items: list[Any] = []
-                for start in range(0, len(group), _REDUCED_AT_ONCE):
-                    some = group[start : start + _REDUCED_AT_ONCE]
-                    items += reducer.extract(some)
+                for start in range(0, len(places), _REDUCED_AT_ONCE):
+                    some = places[start : start + _REDUCED_AT_ONCE]
+                    items += reducer.extract(columns, some)
                     budget.spend(len(some))
                     if budget.ends_piece():
                         yield
@@ -228,30 +295,66 @@ class Group(Step):
             budget.spend(1)
             if budget.ends_piece():
                 yield
-        table.rows, table.total = rows, len(rows)
+        table.rows, table.total, table.cells = rows, len(rows), None
+        for values in cells.columns.values():
+            yield from release_in_turns(values)
 
-    def _groups(self, rows: list[Row], budget: Budget) -> Work[list[tuple[tuple[Value, ...], list[Fields]]]]:
-        groups: dict[object, tuple[tuple[Value, ...], list[Fields]]] = {}
-        for _, fields in rows:
-            for values in _combinations(tuple(map(fields.get, self.properties))):
-                key = tuple(map(identity, values))
-                if key not in groups:
-                    _check_group_count(len(groups) + 1)
-                    budget.spend(1, ROW_BYTES + value_bytes(values))
-                    groups[key] = (values, [])
-                groups[key][1].append(fields)
-                budget.spend(1 + len(values), 8)
-                if budget.ends_piece():
-                    yield
-        return list(groups.values())
+    def _cells_of(self, rows: list[Row], budget: Budget) -> Work[Cells]:
+        names, cells = list(dict.fromkeys(self.names())), Cells([])
+        budget.spend_on_cells(len(rows), len(names))
+        size = 1 + _COMPARED_AT_ONCE // (1 + len(names))
+        for start in range(0, len(rows), size):
+            cells.extend(cells_of(rows[start : start + size], names))
+            cells.places.extend(range(start, len(cells.keys)))
+            budget.check_time()
+            yield
+        return cells
+
+    def _groups(self, cells: Cells, budget: Budget) -> Work[list[tuple[Fields, list[Any]]]]:
+        """Return the properties of each group, and the places of its rows."""
+        groups = _Groups(self.properties, budget)
+        columns = [cells.column(name) for name in self.properties]
+        # As an int, each place would become a new object in its group.
+        places: list[Any] = cells.places
+        for at in places:
+            if not _has_list(columns, at):
+                groups.join(columns, at, at)
+            else:
+                choices = [members(column[at]) or (None,) for column in columns]
+                _check_group_count(math.prod(map(len, choices)))
+                for values in itertools.product(*choices):
+                    groups.join([[value] for value in values], 0, at)
+                    if budget.ends_piece():
+                        yield
+            if budget.ends_piece():
+                yield
+        return list(zip(groups.fields, groups.places.values(), strict=True))
 
 
-def _combinations(values: tuple[Value, ...]) -> Iterable[tuple[Value, ...]]:
-    if tuple not in map(type, values):
-        return (values,)
-    choices = [members(value) or (None,) for value in values]
-    _check_group_count(math.prod(map(len, choices)))
-    return itertools.product(*choices)
+@final
+class _Groups:
+    def __init__(self, properties: list[bytes], budget: Budget) -> None:
+        self._properties = properties
+        self._budget = budget
+        self.fields: list[Fields] = []
+        self.places: dict[object, list[object]] = {}
+
+    def join(self, columns: list[list[Value]], row: int, place: object) -> None:
+        """Add a place to the group whose properties are in this row of `columns`."""
+        key = identity(columns[0][row]) if len(columns) == 1 else tuple([identity(each[row]) for each in columns])
+        places = self.places.get(key)
+        if places is None:
+            _check_group_count(len(self.places) + 1)
+            values = tuple([None if each[row] is ABSENT else each[row] for each in columns])
+            self._budget.spend(1, ROW_BYTES + value_bytes(values))
+            self.fields.append(dict(zip(self._properties, values, strict=True)))
+            places = self.places[key] = []
+        places.append(place)
+        self._budget.spend(1 + len(columns), 8)
+
+
+def _has_list(columns: list[list[Value]], at: int) -> bool:
+    return any(isinstance(column[at], tuple) for column in columns)
 
 
 def _check_group_count(count: int) -> None:

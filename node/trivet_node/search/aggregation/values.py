@@ -8,21 +8,12 @@ shards must agree on one: null comes first, then numbers, NaN and texts.
 """
 
 import math
-from dataclasses import dataclass
 from typing import Final, TypeAlias
 
+from trivet_node.search.aggregation.selection import Selection
 from trivet_node.search.arguments import shown
 from trivet_node.values.doubles import parse_bound
 from trivet_wire.errors import CommandError
-
-
-@dataclass(frozen=True, slots=True)
-class Selection:
-    """All that a JSON path selects. Steps work with the first value, and a reply shows the text of all."""
-
-    first: float | bytes | None
-    text: bytes
-
 
 Plain: TypeAlias = "float | bytes | tuple[Value, ...] | None"
 Value: TypeAlias = "Plain | Selection"
@@ -37,6 +28,13 @@ _NAN_IDENTITY: Final = "nan"
 
 def plain(value: Value) -> Plain:
     return value.first if isinstance(value, Selection) else value
+
+
+def in_order(fields: Fields, names: list[bytes]) -> Fields:
+    """Return the fields with these names first, in this order, and then the others."""
+    ordered = {name: fields[name] for name in names if name in fields}
+    ordered.update(fields)
+    return ordered
 
 
 def to_number(value: Value) -> float | None:
@@ -121,10 +119,12 @@ def sort_key(value: Value) -> SortKey:
 
 def identity(value: Value) -> object:
     """Return what decides whether two values fall into the same group. The number 1 and the text "1" do not."""
+    if isinstance(value, bytes):
+        return value
     if isinstance(value, float):
         return _NAN_IDENTITY if math.isnan(value) else value
     if isinstance(value, tuple):
-        return tuple(identity(member) for member in value)
+        return tuple([identity(member) for member in value])
     return identity(value.first) if isinstance(value, Selection) else value
 
 
@@ -132,6 +132,8 @@ def value_bytes(value: Value) -> int:
     """Return about how much memory a value and the reference to it take."""
     if isinstance(value, bytes):
         return 48 + len(value)
+    if value is None or isinstance(value, float):
+        return 32
     if isinstance(value, tuple):
         return 48 + sum(value_bytes(member) for member in value)
-    return 96 + len(value.text) + value_bytes(value.first) if isinstance(value, Selection) else 32
+    return 96 + len(value.text) + value_bytes(value.first)

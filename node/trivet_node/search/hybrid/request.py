@@ -18,12 +18,14 @@ from typing import TYPE_CHECKING, Any, Final, final
 import msgspec
 
 from trivet_node.search import parts
+from trivet_node.search.aggregation.cells import Row
 from trivet_node.search.aggregation.columns import Columns
-from trivet_node.search.aggregation.loading import Loader
+from trivet_node.search.aggregation.loading import SCORE, Loader, cells_for
 from trivet_node.search.aggregation.replies import write_fields
-from trivet_node.search.aggregation.steps import ROW_BYTES, Apply, Arrange, Budget, Group, Row, Step, Table
+from trivet_node.search.aggregation.selection import Selection
+from trivet_node.search.aggregation.steps import ROW_BYTES, Apply, Arrange, Budget, Group, Step, Table
 from trivet_node.search.aggregation.syntax import Load
-from trivet_node.search.aggregation.values import Fields, Selection
+from trivet_node.search.aggregation.values import Fields, in_order
 from trivet_node.search.arguments import shown
 from trivet_node.search.definitions import FieldDefinition, IndexDefinition
 from trivet_node.search.hybrid.syntax import Statement
@@ -42,13 +44,12 @@ if TYPE_CHECKING:
     from trivet_node.search.index import Index
 
 _KEY: Final = b"__key"
-_SCORE: Final = b"__score"
 _DISTANCE: Final = b"__distance"
 # About the microseconds for a candidate, from the ranking to the reply.
 _CANDIDATE_US: Final = 12
 # The scores, the distances and the rows.
 _PART: Final[Any] = tuple[dict[bytes, float], dict[bytes, float], list[msgspec.Raw]]
-_decode_row: Final = parts.item_decoder(tuple[bytes, dict[bytes, float | bytes | Selection | None]])
+_ROWS: Final[Any] = list[tuple[bytes, dict[bytes, float | bytes | Selection | None]]]
 
 
 @dataclass
@@ -74,7 +75,7 @@ class HybridRequest(Request[Candidates, Table]):
         self.needed_fields = max(needed_fields(self._text_query), needed_fields(self._vector_query))
         aliases = [name for name in (statement.text_alias, vectors.alias, fusion.alias) if name]
         _check_aliases(definition, aliases)
-        yielded = list(dict.fromkeys([_KEY, _SCORE, *aliases]))
+        yielded = list(dict.fromkeys([_KEY, SCORE, *aliases]))
         loads = [step for step in statement.steps if isinstance(step, Load)]
         loaded = [pair for load in loads for pair in load.fields or ()]
         # `LOAD @__score AS rank` reads no document: it gives a further name to what the fusion yields.
@@ -87,7 +88,7 @@ class HybridRequest(Request[Candidates, Table]):
         self._names = list(columns.names)
         # Steps can always use the key and the score. The reply has them by default, or if the request names them.
         named = {*aliases, *(name for _, name in loaded), *(s.alias for s in self._steps if isinstance(s, Apply))}
-        optional = {_KEY, _SCORE} if loads else {_SCORE} if fusion.alias else set()
+        optional = {_KEY, SCORE} if loads else {SCORE} if fusion.alias else set()
         self._hidden = set() if columns.is_grouped else optional - named
 
     def run_part(self, index: "Index", view: View) -> Candidates:
@@ -104,16 +105,15 @@ class HybridRequest(Request[Candidates, Table]):
         distances = _lowest(((key_of[each], found[each]) for each in documents), self._vector_count, budget)
         rows: list[Row] = [(key, {}) for key in scores | distances]
         budget.spend(len(rows), len(rows) * ROW_BYTES)
-        self._loader.load(rows, view, budget)
+        self._loader.load(rows, index, view, budget)
         return Candidates(scores, distances, rows)
 
     def part_in_turns(self, index: "Index", view: View) -> Work[Candidates]:
         budget = Budget(view.check_time)
 
         def complete(values_of: Callable[[Matches], list[float]], matches: Matches) -> list[tuple[Row, float]]:
-            rows: list[Row] = [(key, {}) for key in matches.keys()]  # noqa: SIM118
-            budget.spend(len(rows), len(rows) * ROW_BYTES)
-            self._loader.load(rows, view, budget)
+            rows = cells_for(matches, [], False, budget).rows()
+            self._loader.load(rows, index, view, budget)
             return list(zip(rows, values_of(matches), strict=True))
 
         by_text, by_vector = (
@@ -139,12 +139,11 @@ class HybridRequest(Request[Candidates, Table]):
         return Candidates(scores, distances, list(rows.values()))
 
     def encode_in_turns(self, part: Candidates) -> Work[bytes]:
-        encoded = yield from mapped_in_turns(part.rows, parts.encode_item)
-        return parts.encode((part.scores, part.distances, parts.list_of(encoded)))
+        return parts.encode((part.scores, part.distances, (yield from parts.encode_items(part.rows))))
 
     def decode_in_turns(self, data: bytes) -> Work[Candidates]:
         scores, distances, items = parts.decode(data, _PART)
-        rows = yield from mapped_in_turns(items, _decode_row)
+        rows = yield from parts.decode_items(items, _ROWS)
         if scores.keys() | distances.keys() != {key for key, _ in rows}:
             raise CommandError(parts.UNREADABLE)
         return Candidates(scores, distances, rows)
@@ -165,7 +164,7 @@ class HybridRequest(Request[Candidates, Table]):
 
         def row_of(pair: tuple[bytes, float]) -> Row:
             key, fused = pair
-            fields: Fields = {_KEY: key, _SCORE: fused}
+            fields: Fields = {_KEY: key, SCORE: fused}
             for alias, score in (
                 (statement.text_alias, scores.get(key)),
                 (statement.vectors.alias, similarities.get(key)),
@@ -197,8 +196,7 @@ class HybridRequest(Request[Candidates, Table]):
 
     def _shown(self, fields: Fields) -> Fields:
         """Return the named fields in the order in which the request has named them, and then those of LOAD *."""
-        ordered = {name: fields[name] for name in self._names if name in fields} | fields
-        return {name: value for name, value in ordered.items() if name not in self._hidden}
+        return {name: value for name, value in in_order(fields, self._names).items() if name not in self._hidden}
 
     def write_in_turns(self, reply: ReplyBuffer, result: Table) -> Work[None]:
         """The caller must append the last item, the duration in milliseconds, because a request has no clock."""
@@ -278,7 +276,7 @@ def _check_aliases(definition: IndexDefinition, aliases: list[bytes]) -> None:
     for name in aliases:
         if definition.field(name) is not None:
             raise CommandError(b"Property `%b` already exists in schema" % shown(name))
-        if aliases.count(name) > 1 or name in (_KEY, _SCORE):
+        if aliases.count(name) > 1 or name in (_KEY, SCORE):
             raise CommandError(b"Property `%b` specified more than once" % shown(name))
 
 

@@ -123,15 +123,21 @@ class _Parser:
             tokens.expect(kind)
         return True
 
-    def _expression(self, power: int) -> Node | None:
-        self._depth += 1
+    def _nested(self, power: int, is_level: bool) -> Node | None:
+        """Parse what follows a parenthesis, a sign or a field. `-(` and `@field:(` are one level, and not two."""
+        self._depth += int(is_level)
         if self._depth > DEPTH_MAX:
             raise CommandError(b"ERR A query is limited to %d levels of nesting" % DEPTH_MAX)
+        node = self._expression(power)
+        self._depth -= int(is_level)
+        return node
+
+    def _expression(self, power: int) -> Node | None:
         tokens = self._tokens
         node = self._operand()
         while self._powers.tokens.get(tokens.next.kind, 0) > power:
             if tokens.next.kind == lexer.ARROW:
-                if self._depth == 1 and tokens.kind_after(1) == lexer.OPEN_BRACKET:
+                if power == 0 and self._depth == 0 and tokens.kind_after(1) == lexer.OPEN_BRACKET:
                     break
                 tokens.take()
                 self._apply_attributes(node)
@@ -142,7 +148,6 @@ class _Parser:
                 break
             else:
                 node = self._both(node, self._expression(self._powers.both))
-        self._depth -= 1
         return node
 
     def _both(self, left: Node | None, right: Node | None) -> Node | None:
@@ -159,13 +164,13 @@ class _Parser:
         if kind == lexer.FIELD and (self._is_old or not self._is_in_field):
             return self._field(tokens.take())
         if tokens.accept(lexer.OPEN):
-            node = self._expression(0)
+            node = self._nested(0, True)
             tokens.expect(lexer.CLOSE)
             return node
         if kind not in (lexer.MINUS, lexer.TILDE):
             return self._text()
         tokens.take()
-        child = self._expression(self._powers.tokens[kind])
+        child = self._nested(self._powers.tokens[kind], tokens.next.kind != lexer.OPEN)
         if child is None:
             return None
         if kind == lexer.TILDE:
@@ -286,7 +291,7 @@ class _Parser:
         named = {field.position for field in fields if field is not None}
         positions, was_in_field = self._positions, self._is_in_field
         self._positions, self._is_in_field = tuple([at for at in positions if at in named]), True
-        node = self._expression(self._powers.field)
+        node = self._nested(self._powers.field, self._tokens.next.kind != lexer.OPEN)
         self._positions, self._is_in_field = positions, was_in_field
         if node is not None:
             node.is_closed = True

@@ -67,6 +67,19 @@ def test_all_words_and_signs_of_a_query_count(node: TestNode, query: str) -> Non
     assert node.call("FT.SEARCH", "i", query, "DIALECT", 2) == "ERR A query is limited to 100000 words and signs"
 
 
+@pytest.mark.parametrize(
+    ("opening", "dialect"),
+    [("(", 2), ("(word ", 2), ("(x|word ", 2), ("-(", 2), ("~(x|word ", 2), ("~", 2), ("@t:(x|word ", 1), ("-x|", 1)],
+)
+def test_a_query_has_up_to_100_levels(node: TestNode, opening: str, dialect: int) -> None:
+    def search(levels: int) -> object:
+        query = opening * levels + "word" + ")" * levels * opening.count("(")
+        return node.call("FT.SEARCH", "i", query, "NOCONTENT", "WITHSCORES", "SCORER", "TFIDF", "DIALECT", dialect)
+
+    assert isinstance(search(100), list)
+    assert search(101) == "ERR A query is limited to 100 levels of nesting"
+
+
 def test_each_use_of_a_parameter_counts(node: TestNode) -> None:
     options = ("VERBATIM", "PARAMS", 2, "p", "x" * MB, "DIALECT", 2)
     assert node.call("FT.SEARCH", "i", "$p " * 16, *options) == [0]

@@ -1,6 +1,7 @@
 """JSON documents in the features that work on keys of any type."""
 
 import gc
+import io
 import json
 import random
 import sys
@@ -15,9 +16,11 @@ from tests.support.value_samples import ALL_MAKERS, QUESTIONS, document, documen
 from trivet_node.commands.debug.digest import keyspace_digest
 from trivet_node.config.settings import Config
 from trivet_node.replication.digest import CHANGED, UNCHANGED, Digest
+from trivet_node.server.persistence.aof_loading import AofLoader
 from trivet_node.values import types
 from trivet_node.values.sizes import memory_bytes
 from trivet_node.values.value import TypeName
+from trivet_wire.connection import encode_request
 
 
 def records(count):
@@ -202,3 +205,42 @@ def test_a_watch_that_continues_elsewhere_learns_which_documents_have_changed(no
     digest = Digest(0, 0, True)
     assert digest.extend(node.take_stream_bytes(), node.server.propagated_commands)
     assert [digest.change_of(0, key, True, 0) for key in (b"a", b"b", b"k", b"$")] == [CHANGED] * 2 + [UNCHANGED] * 2
+
+
+def deep_writes(depth):
+    """Return requests that each give their key a document of this depth."""
+    whole, inner = ('{"a":' * levels + "1" + "}" * levels for levels in (depth, depth - 2))
+    starts = [("JSON.SET", key, "$", '{"l":[]}') for key in "defgh"]
+    return starts, [
+        ("JSON.SET", "a", "$", whole),
+        ("JSON.MSET", "b", "$", whole),
+        ("JSON.MERGE", "c", "$", whole),
+        ("JSON.SET", "d", "$.new", f"[{inner}]"),
+        ("JSON.MSET", "e", "$.l", f"[{inner}]"),
+        ("JSON.MERGE", "f", "$.l", f"[{inner}]"),
+        ("JSON.ARRAPPEND", "g", "$.l", inner),
+        ("JSON.ARRINSERT", "h", "$.l", 0, inner),
+    ]
+
+
+def test_128_levels_reach_a_replica_by_the_stream_and_by_a_snapshot_and_129_are_refused():
+    primary, (starts, writes) = ReplicationNode("a"), deep_writes(128)
+    link = synchronized(ReplicationNode("b"), primary)
+    for request in starts:
+        primary.call(*request)
+    for request in deep_writes(129)[1]:
+        assert b"recursion limit exceeded" in primary.send_request(*request), request[:3]
+    for request in writes:
+        assert primary.call(*request) in (b"OK", [1]), request[:3]
+    link.pump()
+    for replica in (link.replica, synchronized(ReplicationNode("c"), primary).replica):
+        assert keyspace_digest(replica.keyspace) == keyspace_digest(primary.keyspace)
+
+
+def test_the_commands_of_a_server_that_allows_more_levels_load():
+    node, (starts, writes) = TestNode(), deep_writes(256)
+    loader = AofLoader(node.server, "test.aof", io.BytesIO(b"".join(map(encode_request, starts + writes))).read)
+    while loader.step(100):
+        pass
+    texts = [node.call("JSON.GET", key) for key in "abcdefgh"]
+    assert [text.count(b"{") + text.count(b"[") - text.count(b"[]") for text in texts] == [256] * 8

@@ -226,3 +226,12 @@ def test_limits_stop_results_that_multiply(node):
     product = f"""apple APPLY 'split("{numbers}")' AS a APPLY @a AS b APPLY @a AS c GROUPBY 3 @a @b @c"""
     assert call(node, product) == "Aggregate GROUPBY exceeded MAX_AGGREGATE_GROUPS limit of 1000000 groups"
     assert call(node, "*", *[b"VERBATIM"] * 10_000) == "ERR FT.AGGREGATE exceeds the limit of 10000 arguments"
+
+
+@pytest.mark.parametrize("option", ["", "SORTABLE"])
+@pytest.mark.parametrize(("kind", "text"), [("GEO", "13.4,52.5"), ("NUMERIC", "1.5"), ("TAG", "a,b"), ("TEXT", "a b")])
+def test_a_field_of_each_kind_loads_as_its_document_has_it(kind: str, text: str, option: str) -> None:
+    node = TestNode()
+    node.run(f"FT.CREATE index SCHEMA field {kind} {option}")
+    node.call("HSET", "key", "field", text)
+    assert node.run("FT.AGGREGATE index * LOAD 1 field")[1:] == [[b"field", text.encode()]]

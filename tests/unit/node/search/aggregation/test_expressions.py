@@ -9,7 +9,8 @@ import pytest
 
 from trivet_node.search.aggregation import dates
 from trivet_node.search.aggregation.parser import MAX_EXPRESSION_BYTES, MAX_NESTING, parse_condition, parse_expression
-from trivet_node.search.aggregation.values import Fields, Selection, number_text
+from trivet_node.search.aggregation.selection import Selection
+from trivet_node.search.aggregation.values import Fields, number_text
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.errors import CommandError
 

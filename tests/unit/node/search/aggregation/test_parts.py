@@ -29,6 +29,7 @@ PIPELINES = [
     "SORTBY 1 @n MAX 15 GROUPBY 1 @tag REDUCE TOLIST 1 @n REDUCE FIRST_VALUE 1 @n SORTBY 1 @tag MAX 2",
     "LOAD 4 tag $.any AS any APPLY split(@tag) AS t GROUPBY 1 @t REDUCE SUM 1 @any REDUCE STDDEV 1 @any "
     "REDUCE QUANTILE 2 @n 0.5 REDUCE COUNT_DISTINCT 1 @any REDUCE RANDOM_SAMPLE 2 @n 2",
+    "FILTER exists(@n) LOAD 2 n tag APPLY @n%2 AS n GROUPBY 2 @n @tag REDUCE FIRST_VALUE 4 @tag BY @n DESC",
     "FILTER exists(@n) LIMIT 0 0",
 ]
 
@@ -74,7 +75,10 @@ def test_shards_give_the_rows_of_one_node(seed):
         request = parse(line, dialect=2 + seed % 2)
         parts = [request.decode_part(request.encode_part(request.run_part(index, view))) for index in shards]
         assert sum(part.total for part in parts) > 5, line
-        assert merged(request, parts) == merged(request, [request.run_part(whole, view)]), line
+        expected, alone = merged(request, parts), View(values.get, is_only_part=True)
+        assert merged(request, [request.run_part(whole, view)]) == expected, line
+        assert merged(request, [request.run_part(whole, alone)]) == expected, line
+        assert merged(request, [finished(request.part_in_turns(whole, alone))]) == expected, line
 
 
 def test_a_shard_loads_and_sends_only_the_rows_that_may_survive():
@@ -82,6 +86,43 @@ def test_a_shard_loads_and_sends_only_the_rows_that_may_survive():
     view = View(lambda key: read.append(key) or values[key])
     part = parse("* LOAD * LIMIT 1 2").run_part(shard(values, list(values)), view)
     assert (part.total, [key for key, _ in part.rows], read) == (60, read, [b"key:0", b"key:1", b"key:10"])
+
+
+def test_numbers_and_sortable_fields_come_from_the_index_unless_it_lacks_their_form():
+    definition = parse_create(b"FT.CREATE i ON JSON SCHEMA $.n AS n NUMERIC $.t AS t TAG SORTABLE".split())
+    numbers = {b"array": "[null,3]", b"negative zero": "-0", b"null": "null", b"plain": "2", b"zero": "0"}
+    values = {key: parse_document(b'{"t":"A","n":%b}' % text.encode()) for key, text in numbers.items()}
+    index, read = Index(definition), []
+    for key, value in values.items():
+        index.put(key, value)
+    request = parse_aggregate(definition, b"FT.AGGREGATE i * GROUPBY 1 @t REDUCE RANDOM_SAMPLE 2 @n 9 AS n".split())
+    part = request.run_part(index, View(lambda key: read.append(key) or values[key]))
+    assert "{b't': b'A', b'n': (b'[null,3]', -0.0, None, 2.0, 0.0)}" in merged(request, [part])
+    assert read == [b"array", b"negative zero", b"null"]
+
+
+@pytest.mark.long
+def test_empty_cells_count_as_memory():
+    values = dict.fromkeys((b"%d" % number for number in range(23_000)), parse_document(b"{}"))
+    names = [f"@f{number}" for number in range(3000)]
+    request = parse(f"* LOAD 3000 {' '.join(names)} GROUPBY 3000 {' '.join(names)}")
+    with pytest.raises(CommandError, match="exceed the limit of 536870912 bytes"):
+        request.run_part(shard(values, list(values)), View(values.get, is_only_part=True))
+    with pytest.raises(CommandError, match="exceed the limit of 536870912 bytes"):
+        request.merge([Table([(key, {}) for key in values], len(values))], lambda: None, Random(0))
+
+
+def test_a_sort_in_turns_begins_again_if_writes_take_away_all_its_first_rows():
+    values = {b"%04d" % number: parse_document(b'{"n":%d}' % number) for number in range(1500)}
+    keys, view, request = list(values), View(values.get), parse("* SORTBY 2 @n DESC MAX 3")
+    index = shard(values, keys)
+    work = request.part_in_turns(index, view)
+    with pytest.raises(StopIteration) as end:
+        while True:
+            next(work)
+            for _ in range(150):
+                index.remove(keys.pop())
+    assert [key for key, _ in end.value.value.rows] == keys[:-4:-1] != []
 
 
 def test_a_damaged_part_is_an_error():

@@ -76,6 +76,7 @@ def write_some(node, random, keys):
     "line",
     [
         GROUPS,
+        "FT.AGGREGATE docs * LOAD 2 n x FILTER @n>5 APPLY @n%7 AS m GROUPBY 2 @m @tag REDUCE SUM 1 @x",
         "FT.AGGREGATE docs @tag:{t0|t1} LOAD 3 __key n x FILTER @n>5 APPLY @n*2 AS m",
         "FT.AGGREGATE docs * LOAD * SORTBY 2 @n DESC LIMIT 3 40",
         "FT.AGGREGATE docs * LOAD * SORTBY 2 @n ASC MAX 5000",
@@ -161,12 +162,14 @@ def test_two_long_queries_run_at_a_time_and_their_waiting_does_not_count(shared)
 @pytest.mark.long
 def test_the_limit_of_the_wait_for_an_index_ends_with_that_wait(shared):
     shared.first.run_all("SWAPDB 0 1\r\nSWAPDB 0 1")
-    client = begun(shared, f"{GROUPS} TIMEOUT 50")
+    # The node can tell in advance that this query is long.
+    line = "FT.AGGREGATE docs * LOAD 1 n"
+    client = begun(shared, f"{line} TIMEOUT 50")
     while not watchers(shared):
         assert shared.tick(0)
     shared.tick(100)
     settle(shared)
-    assert client.read() == [at_once(shared, GROUPS)]
+    assert client.read() == [at_once(shared, line)]
 
 
 @pytest.mark.long
