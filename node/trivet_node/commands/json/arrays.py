@@ -92,7 +92,7 @@ class _Arrays:
     def require_fit(self, values: list[object], allowance: Allowance) -> None:
         """Raise an error unless each array can take `values`."""
         if self.targets:
-            require_depth(values, greatest_depth([target.place for target in self.targets]))
+            require_depth(values, greatest_depth([target.place for target in self.targets]), allowance)
             self.edit.require_room(len(self.targets) * int(tree_bytes(values)), allowance)
 
     def insert(self, target: _Target, index: int, values: list[object]) -> None:

@@ -20,7 +20,6 @@ from trivet_node.values.json.sizes import (
     tree_bytes,
 )
 from trivet_node.values.json.text import parse_json
-from trivet_node.values.json.trees import MAX_DEPTH
 from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
@@ -103,7 +102,7 @@ def parse_value(text: bytes, allowance: Allowance) -> object:
     """Return the tree of an argument. A caller that stores it must still check its size against `allowance`."""
     if len(text) > MAX_VALUE_BYTES and allowance.document_bytes != UNLIMITED:
         raise CommandError(b"ERR the JSON text is longer than 64 MB")
-    return parse_json(text, MAX_DEPTH, allowance)
+    return parse_json(text, allowance.depth, allowance)
 
 
 def parse_values(texts: list[bytes], allowance: Allowance) -> list[object]:

@@ -72,9 +72,9 @@ def _require_text_format(name: bytes) -> None:
 class _Assignment:
     """A checked plan to store `value` at each of `places`, or with a `name` as that member of the objects there."""
 
-    def __init__(self, places: list[Place], name: str | None, value: object) -> None:
+    def __init__(self, places: list[Place], name: str | None, value: object, allowance: Allowance) -> None:
         if places:
-            require_depth(value, greatest_depth(places) + (0 if name is None else 1))
+            require_depth(value, greatest_depth(places) + (0 if name is None else 1), allowance)
         self._places: list[Place] = places
         self._name: str | None = name
         self._value: object = value
@@ -104,20 +104,20 @@ class _Assignment:
         return is_changed
 
 
-def _plan(root: object, path: JsonPath, value: object, condition: bytes) -> _Assignment:
+def _plan(root: object, path: JsonPath, value: object, condition: bytes, allowance: Allowance) -> _Assignment:
     """Return how to store `value` at a path that is not the root."""
     places = locate(path, root)
     if condition == b"XX" or (places and condition != b"NX"):
-        return _Assignment(outermost(places), None, value)
+        return _Assignment(outermost(places), None, value, allowance)
     if not path.is_static:
         raise CommandError(b"Err wrong static path")
     if places:
-        return _Assignment([], None, value)
+        return _Assignment([], None, value, allowance)
     last = path.steps[-1]
     if not isinstance(last, Names):
         raise CommandError(b"ERR array index out of range")
     parents = [place for place in Walk(root).follow(path.steps[:-1], root) if isinstance(place.value, dict)]
-    return _Assignment(parents, last.names[0], value)
+    return _Assignment(parents, last.names[0], value, allowance)
 
 
 def _is_root(text: bytes) -> bool:
@@ -150,7 +150,7 @@ def json_set(server: Server, client: Client, arguments: list[bytes]) -> None:
         if document is None:
             raise CommandError(_NOT_AT_ROOT)
         edit = Edit(document)
-        plan = _plan(edit.root, parse_path(arguments[2]), value, options.condition)
+        plan = _plan(edit.root, parse_path(arguments[2]), value, options.condition, allowance)
         edit.require_room(plan.growth, allowance)
         _assign(server, client, key, edit, plan, event=b"json.set")
     elif document is not None and options.condition == b"NX":
@@ -189,7 +189,8 @@ def json_mset(server: Server, client: Client, arguments: list[bytes]) -> None:
         elif document is None:
             raise CommandError(_NOT_AT_ROOT)
         else:
-            plan = _plan(document.root(), parse_path(path), parse_value(arguments[position + 2], allowance), b"")
+            root, steps = document.root(), parse_path(path)
+            plan = _plan(root, steps, parse_value(arguments[position + 2], allowance), b"", allowance)
             # The new value exists beside the old one until all plans are made.
             allowance.spend(max(plan.growth, plan.value_bytes))
             growths[key] = growths.get(key, 0) + max(plan.growth, 0)
@@ -223,11 +224,11 @@ def json_merge(server: Server, client: Client, arguments: list[bytes]) -> None:
     edit, path = Edit(document), parse_path(arguments[2])
     places = locate(path, edit.root)
     if not places:
-        plan = _plan(edit.root, path, patch, b"")
+        plan = _plan(edit.root, path, patch, b"", allowance)
         edit.require_room(plan.growth, allowance)
         _assign(server, client, key, edit, plan, event=b"json.merge")
         return
-    require_depth(patch, greatest_depth(places))
+    require_depth(patch, greatest_depth(places), allowance)
     edit.require_room(len(places) * int(tree_bytes(patch)), allowance)
     for place in places:
         current = edit.find(place.location())

@@ -22,7 +22,7 @@ from trivet_node.values.json.errors import TOO_DEEP, JsonError
 from trivet_node.values.json.sizes import TOO_LARGE, Allowance, member_bytes, table_bytes, tree_bytes
 from trivet_node.values.json.steps import Place
 from trivet_node.values.json.text import copy_tree
-from trivet_node.values.json.trees import MAX_DEPTH, nests_deeper
+from trivet_node.values.json.trees import nests_deeper
 from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
 
 _MAX_RECOPIED_BYTES: Final = 1 << 30
@@ -162,9 +162,9 @@ def _has_key(container: object, key: object) -> bool:
     return isinstance(container, dict) and key in container
 
 
-def require_depth(value: object, depth: i64) -> None:
+def require_depth(value: object, depth: i64, allowance: Allowance) -> None:
     """Raise JsonError if `value` cannot lie inside `depth` containers."""
-    if nests_deeper(value, MAX_DEPTH - depth):
+    if nests_deeper(value, allowance.depth - depth):
         raise JsonError(TOO_DEEP)
 
 

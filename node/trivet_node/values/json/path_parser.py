@@ -34,7 +34,10 @@ from trivet_node.values.json.steps import (
 from trivet_node.values.progress import PROGRESS
 
 MAX_FILTER_DEPTH: Final = 32
+# Those of all open filters count together, because each takes room on the stack.
+MAX_PARENTHESES_DEPTH: Final = 64
 
+_TOO_DEEP: Final = b"ERR the %b of a path may be nested at most %d deep"
 _SPACES: Final = re.compile(" *")
 _NAME: Final = re.compile(r"[a-zA-Z0-9_`~+#%$^/:-]+")
 _INTEGER: Final = re.compile(r"-?(?:[1-9][0-9]*|0)")
@@ -61,7 +64,8 @@ class PathParser:
     def __init__(self, text: str) -> None:
         self._text: str = text
         self._position: int = 1
-        self._depth: int = 0
+        self._open_filters: int = 0
+        self._open_parentheses: int = 0
 
     def parse(self) -> list[Step]:
         steps = self._steps()
@@ -103,7 +107,7 @@ class PathParser:
         if self._accept("*"):
             step = Children(None)
         elif self._accept("?"):
-            step = Children(self._any())
+            step = Children(self._filter())
         elif self._text.startswith(("'", '"'), self._position):
             names = [self._string()]
             while self._accept(","):
@@ -127,14 +131,18 @@ class PathParser:
             indices.append(_index(self._require(_INTEGER, "'<number>'")))
         return Indices(indices)
 
+    def _filter(self) -> Condition:
+        self._open_filters += 1
+        if self._open_filters > MAX_FILTER_DEPTH:
+            raise JsonError(_TOO_DEEP % (b"filters", MAX_FILTER_DEPTH))
+        condition = self._any()
+        self._open_filters -= 1
+        return condition
+
     def _any(self) -> Condition:
-        self._depth += 1
-        if self._depth > MAX_FILTER_DEPTH:
-            raise JsonError(b"ERR the filters of a path may be nested at most %d deep" % MAX_FILTER_DEPTH)
         parts = [self._all()]
         while self._accept("||"):
             parts.append(self._all())
-        self._depth -= 1
         return parts[0] if len(parts) == 1 else Junction(parts, False)
 
     def _all(self) -> Condition:
@@ -145,7 +153,11 @@ class PathParser:
 
     def _condition(self) -> Condition:
         if self._accept("("):
+            self._open_parentheses += 1
+            if self._open_parentheses > MAX_PARENTHESES_DEPTH:
+                raise JsonError(_TOO_DEEP % (b"parentheses", MAX_PARENTHESES_DEPTH))
             inner = self._any()
+            self._open_parentheses -= 1
             self._expect(")")
             return inner
         left = self._term()

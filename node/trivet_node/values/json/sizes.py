@@ -13,6 +13,7 @@ from mypy_extensions import i64
 
 from trivet_node.values.allocation import LIST_BYTES, NUMBER_BYTES, REFERENCE_BYTES, allocated_bytes
 from trivet_node.values.json.errors import JsonError
+from trivet_node.values.json.trees import MAX_DEPTH, MAX_LOADED_DEPTH
 from trivet_node.values.progress import PROGRESS
 
 # An object with more members is no record.
@@ -47,6 +48,7 @@ class Allowance:
     def __init__(self, command_bytes: int, document_bytes: int) -> None:
         self._left_bytes: int = command_bytes
         self.document_bytes: int = document_bytes
+        self.depth: int = MAX_LOADED_DEPTH if document_bytes == UNLIMITED else MAX_DEPTH
 
     def value_bytes(self) -> int:
         """Return the memory that the next value may need."""

@@ -7,9 +7,9 @@ from mypy_extensions import i64
 
 from trivet_node.values.progress import PROGRESS, with_progress
 
-# A command may nest this many arrays and objects: with the value in the innermost, that makes 128 levels.
-MAX_DEPTH: Final = 127
-# Other servers and older versions of RedisJSON allow more, and their snapshots must load.
+# A command may nest this many arrays and objects.
+MAX_DEPTH: Final = 128
+# Other servers and older versions of RedisJSON allow more, and their snapshots and commands must load.
 MAX_LOADED_DEPTH: Final = 256
 # For count_fitting(), sixteen characters of a string count as one value.
 _CHARACTERS_SHIFT: Final = 4

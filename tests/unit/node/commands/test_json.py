@@ -190,8 +190,8 @@ def test_no_two_places_share_a_value() -> None:
 
 
 def test_no_path_makes_a_document_too_deep() -> None:
-    text = b'{"a":' * 125 + b'{"l":[]}' + b"}" * 125
-    node, path = _node(text), "$" + ".a" * 125
+    text = b'{"a":' * 126 + b'{"l":[]}' + b"}" * 126
+    node, path = _node(text), "$" + ".a" * 126
     for line in (
         "SET k %s.l [[]]",
         "SET k %s.new [[]]",

@@ -125,7 +125,7 @@ def test_any_damage_gives_a_valid_document_or_an_error():
     assert 100 < sum(outcomes) < 900
 
 
-@pytest.mark.parametrize("depth", [127, 128, 256])
+@pytest.mark.parametrize("depth", [128, 129, 256])
 def test_a_document_deeper_than_commands_allow_survives_a_rewrite_as_commands(depth):
     node, other, text = TestNode(), TestNode(), b"[" * depth + b"]" * depth
     assert node.call("RESTORE", "k", 5000, json_payload(4, b"\x81" * (depth - 1) + b"\x80")) == b"OK"

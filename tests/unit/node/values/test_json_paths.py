@@ -77,12 +77,21 @@ def test_a_malformed_path_names_the_position(path: str, position: int) -> None:
         parse_path(path.encode())
 
 
-def test_the_size_and_nesting_of_a_path_are_limited() -> None:
-    for path in (b"$[?" + b"(" * 5000, b"$" + b"[?@" * 5000):
-        with pytest.raises(JsonError, match="nested at most 32 deep"):
-            parse_path(path)
+@pytest.mark.parametrize(("opening", "closing"), [("[?@", "]"), ("[?(@", ")]"), ("[?(@.a || (@ && @", "))]")])
+def test_a_path_has_up_to_32_nested_filters(opening: str, closing: str) -> None:
+    document = parse_json(b"[" * 128 + b"]" * 128)
+    assert len(select(parse_path(f"${opening * 32}{closing * 32}".encode()), document)) == 1
+    with pytest.raises(JsonError, match="filters of a path may be nested at most 32 deep"):
+        parse_path(f"${opening * 33}{closing * 33}".encode())
+
+
+def test_the_size_and_the_parentheses_of_a_path_are_limited() -> None:
+    assert select(parse_path(b"$.list[?" + b"(" * 64 + b"@==4" + b")" * 64 + b"]"), DOCUMENT) == [4]
+    with pytest.raises(JsonError, match="parentheses of a path may be nested at most 64 deep"):
+        parse_path(b"$[?" + b"(" * 65)
+    assert select(parse_path(b"$." + b"a" * (2**20 - 2)), DOCUMENT) == []
     with pytest.raises(JsonError, match="longer than 1 MB"):
-        parse_path(b"$" + b".a" * 600_000)
+        parse_path(b"$." + b"a" * (2**20 - 1))
 
 
 @pytest.mark.long

@@ -57,8 +57,8 @@ def test_a_text_has_one_canonical_form(text: bytes, canonical: bytes) -> None:
         (b'"\t"', "control character (\\u0000-\\u001F) found while parsing a string at line 1 column 2"),
         (b'"\xff"', "Couldn't parse as UTF-8 string"),
         (b'"\xed\xa0\x80"', "Couldn't parse as UTF-8 string"),
-        (b"[" * 128 + b"]" * 128, "recursion limit exceeded at line 1 column 128"),
-        (b"[" * 100_000, "recursion limit exceeded at line 1 column 128"),
+        (b"[" * 129 + b"]" * 129, "recursion limit exceeded at line 1 column 129"),
+        (b"[" * 100_000, "recursion limit exceeded at line 1 column 129"),
     ],
     ids=lambda value: repr(value[:20]),
 )
@@ -95,7 +95,7 @@ def test_the_scanner_skips_most_of_a_text_that_is_cut_off(element: object) -> No
 
 
 def test_only_nesting_counts_for_the_limit() -> None:
-    for text in (b"[" * 127 + b"1" + b"]" * 127, b"[" + b"[]," * 200 + b'"' + b"[" * 200 + b'"]'):
+    for text in (b"[" * 128 + b"1" + b"]" * 128, b"[" + b"[]," * 200 + b'"' + b"[" * 200 + b'"]'):
         assert json_text(parse_json(text)) == text
 
 
@@ -163,7 +163,7 @@ def test_pieces_give_the_same_tree_and_refuse_the_same_texts() -> None:
 
 
 def test_a_long_text_has_the_same_limit_of_depth() -> None:
-    text = b'["%b",' % (b"x" * 10_000) * 127 + b"-0" + b"]" * 127
+    text = b'["%b",' % (b"x" * 10_000) * 128 + b"-0" + b"]" * 128
     assert json_text(parse_json(text)) == text.replace(b"-0", b"-0.0")
     with pytest.raises(JsonError, match="recursion limit exceeded at line 1"):
         parse_json(b"[%b]" % text)
