@@ -3,27 +3,22 @@ r"""Quotes bytes as Redis does in its configuration and in MONITOR, and splits l
 (Redis: sds.c sdscatrepr and sdssplitargs.)
 """
 
+import codecs
 from typing import Final
 
-_ESCAPES: Final[dict[int, bytes]] = {
-    0x5C: b"\\\\",
-    0x22: b'\\"',
-    0x0A: b"\\n",
-    0x0D: b"\\r",
-    0x09: b"\\t",
-    0x07: b"\\a",
-    0x08: b"\\b",
-}
-_QUOTED_BYTES: Final[list[bytes]] = [
-    _ESCAPES.get(byte) or (bytes([byte]) if 0x20 <= byte < 0x7F else b"\\x%02x" % byte) for byte in range(256)
-]
+# Python's escapes are those of Redis, except for the double quote, the bell and the backspace.
+_ESCAPE: Final = codecs.getencoder("unicode_escape")
 _HEX_DIGITS: Final = b"0123456789abcdefABCDEF"
 _UNESCAPED: Final = {ord("n"): 10, ord("r"): 13, ord("t"): 9, ord("b"): 8, ord("a"): 7}
 
 
 def quoted(data: bytes) -> bytes:
     r"""Return `data` in double quotes, with escapes such as \n or \xHH for bytes that are not printable ASCII."""
-    return b'"%s"' % b"".join([_QUOTED_BYTES[byte] for byte in data])
+    text = _ESCAPE(data.decode("latin-1"))[0]
+    if 7 in data or 8 in data:
+        # The data can have a backslash before `x07`. So a NUL stands for each escaped backslash meanwhile.
+        text = text.replace(rb"\\", b"\0").replace(rb"\x07", rb"\a").replace(rb"\x08", rb"\b").replace(b"\0", rb"\\")
+    return b'"%b"' % text.replace(b'"', rb"\"")
 
 
 def split_words(line: bytes) -> list[bytes] | None:

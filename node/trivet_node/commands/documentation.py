@@ -11,7 +11,7 @@ COMMAND DOCS as clients receive them, and:
 """
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import cache
 from importlib import resources
 from typing import Any, Final
@@ -30,8 +30,8 @@ _FIELDS: Final[tuple[str, ...]] = (
 )
 
 Describe = Callable[[ReplyBuffer, Command], None]
-# Descriptions never change. They are encoded once for each command name and protocol.
-_ENCODED: Final[dict[tuple[Describe, str, int], bytes]] = {}
+# Descriptions never change. They are encoded once for each protocol and command name.
+_ENCODED: Final[dict[tuple[Describe, int], dict[str, bytes]]] = {}
 
 
 @cache
@@ -45,15 +45,17 @@ def load() -> dict[str, dict[str, Any]]:
     return entries
 
 
-def reply_description(reply: ReplyBuffer, describe: Describe, command: Command) -> None:
-    """Append what `describe` writes about a command."""
-    key = (describe, command.name, int(reply.protocol))
-    if key not in _ENCODED:
+def reply_descriptions(reply: ReplyBuffer, describe: Describe, commands: Sequence[Command]) -> None:
+    """Append what `describe` writes about each command."""
+    encoded = _ENCODED.setdefault((describe, int(reply.protocol)), {})
+
+    def encode(command: Command) -> bytes:
         description = ReplyBuffer()
         description.protocol = reply.protocol
         describe(description, command)
-        _ENCODED[key] = description.take()
-    reply.raw(_ENCODED[key])
+        return encoded.setdefault(command.name, description.take())
+
+    reply.raw(b"".join([encoded.get(command.name) or encode(command) for command in commands]))
 
 
 def help_(server: Server, client: Client, arguments: list[bytes]) -> None:

@@ -9,7 +9,7 @@ import os
 import resource
 import signal
 import sys
-import time
+import threading
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from types import FrameType
 from typing import Final, cast
@@ -91,7 +91,8 @@ class Invocation:
 
         All sockets and files are closed, because a new program does not inherit them.
         """
-        time.sleep(delay_ms / MS_PER_S)
+        # See block() of the real host.
+        threading.Event().wait(delay_ms / MS_PER_S)
         try:
             os.chdir(self._directory)
             os.execve(sys.executable, *module_command("trivet_node", self._arguments))

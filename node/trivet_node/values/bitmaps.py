@@ -1,22 +1,20 @@
 """Strings as arrays of bits. Bit 0 is the highest bit of the first byte. Bits behind the end are 0.
 
-Functions over whole strings process them in pieces, so they need no second copy of a large string. Each piece becomes
-one long integer.
+Functions over whole strings process them in pieces, so they need no second copy of a large string. A `bitarray` that is
+made with `buffer=` shares the bytes of a string. It must not outlive the call, or the string could not grow any more.
 
 A bit field is an integer of 1 to 64 bits at any bit position, the highest bit first. (Redis: bitops.c.)
 """
 
 from typing import Final
 
+from bitarray import bitarray
 from mypy_extensions import i64
 
 from trivet_node.values.progress import PROGRESS
 
-_PIECE_BYTES: Final = 1 << 14
-_ZEROS: Final = bytes(_PIECE_BYTES)
-_ONES: Final = b"\xff" * _PIECE_BYTES
-# For each wanted bit: strings without it, from long to short.
-_WITHOUT_BIT: Final[list[list[bytes]]] = [[text, text[:512], text[:16]] for text in (_ONES, _ZEROS)]
+_PIECE_BYTES: Final = 1 << 16
+_PIECE_BITS: Final = 8 * _PIECE_BYTES
 
 AND: Final = 0
 OR: Final = 1
@@ -62,39 +60,17 @@ def extend_to(text: bytearray, length: int) -> bool:
 
 def count_ones(text: bytes | bytearray, first: int, last: int) -> int:
     """Return the number of set bits from bit `first` to bit `last`. Both are included, and must exist."""
-    if first > last:
-        return 0
-    start = first >> 3
-    stop = (last >> 3) + 1
+    bits = bitarray(buffer=text)
     total = 0
-    for at in range(start, stop, _PIECE_BYTES):
+    for start in range(first, last + 1, _PIECE_BITS):
         PROGRESS.step()
-        total += _number_of(text, at, min(_PIECE_BYTES, stop - at)).bit_count()
-    before = text[start] >> (8 - (first & 7))
-    behind = text[stop - 1] & ((1 << (7 - (last & 7))) - 1)
-    return total - before.bit_count() - behind.bit_count()
+        total += bits.count(1, start, min(start + _PIECE_BITS, last + 1))
+    return total
 
 
 def find_bit(text: bytes | bytearray, bit: int, first: int, last: int) -> int:
     """Return the first position of `bit` between bits `first` and `last`, both included, or -1."""
-    if first > last:
-        return -1
-    at: i64 = first >> 3
-    stop: i64 = (last >> 3) + 1
-    other: i64 = 0 if bit else 0xFF
-    wanted: i64 = (text[at] ^ other) & (0xFF >> (first & 7))
-    if wanted == 0:
-        at += 1
-        for skipped in _WITHOUT_BIT[bit]:
-            while at + len(skipped) <= stop and text.startswith(skipped, at):
-                at += len(skipped)
-        while at < stop and text[at] == other:
-            at += 1
-        if at == stop:
-            return -1
-        wanted = text[at] ^ other
-    position = int(at) * 8 + 8 - int(wanted).bit_length()
-    return position if position <= last else -1
+    return bitarray(buffer=text).find(bit, first, last + 1) if first <= last else -1
 
 
 def combine(operation: int, texts: list[bytes | bytearray]) -> bytearray:
@@ -107,7 +83,7 @@ def combine(operation: int, texts: list[bytes | bytearray]) -> bytearray:
         for at in range(0, length, _PIECE_BYTES):
             PROGRESS.step()
             size = min(_PIECE_BYTES, length - at)
-            view[at : at + size] = _result_piece(operation, texts, at, size).to_bytes(size, "little")
+            view[at : at + size] = memoryview(_result_piece(operation, texts, at, size))
     return result
 
 
@@ -153,23 +129,23 @@ def fit(value: int, bits: int, signed: bool, overflow: int) -> int | None:
     return wrapped - (1 << bits) if signed and wrapped > largest else wrapped
 
 
-def _result_piece(operation: int, texts: list[bytes | bytearray], at: int, size: int) -> int:
-    piece = _number_of(texts[0], at, size)
+def _result_piece(operation: int, texts: list[bytes | bytearray], at: int, size: int) -> bitarray:
+    piece = _piece_of(texts[0], at, size)
     if operation == NOT:
-        return piece ^ ((1 << 8 * size) - 1)
+        return ~piece
     if operation in (DIFF, DIFF1, ANDOR):
         others = _result_piece(OR, texts[1:], at, size)
         both = piece & others
         return both if operation == ANDOR else both ^ (piece if operation == DIFF else others)
-    repeated = 0
+    repeated = bitarray(8 * size if operation == ONE else 0)
     for text in texts[1:]:
-        other = _number_of(text, at, size)
+        other = _piece_of(text, at, size)
         if operation == ONE:
             repeated |= piece & other
         piece = piece & other if operation == AND else piece ^ other if operation == XOR else piece | other
     return piece ^ repeated if operation == ONE else piece
 
 
-def _number_of(text: bytes | bytearray, at: int, size: int) -> int:
-    """Return a piece of a string as a number. The first byte is the lowest, so bytes behind the end count as zeros."""
-    return int.from_bytes(text[at : at + size], "little")
+def _piece_of(text: bytes | bytearray, at: int, size: int) -> bitarray:
+    """Return the bits of `size` bytes from `at` on. Bytes behind the end are zeros."""
+    return bitarray(buffer=text[at : at + size].ljust(size, b"\0"))

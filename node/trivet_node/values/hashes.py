@@ -89,14 +89,19 @@ class Hash(Value):
         return listpack.find(self.pack, field, listpack.FIRST, 1) >= 0
 
     def convert_if_too_long(self, arguments: list[bytes], start: i64, limits: EncodingLimits) -> None:
-        """Become a table if a field or value in arguments[start:] is too long for a listpack.
+        """Become a table if the fields and values in arguments[start:] are too long or too many for a listpack.
 
-        HSET checks all arguments before it stores the first one. (Redis: hashTypeTryConversion.)
+        HSET checks all arguments before it stores the first one: each field would search and copy a listpack that is
+        then given up. (Redis: hashTypeTryConversion.)
         """
         if self.buckets is not None:
             return
         total: i64 = len(self.pack)
         stop: i64 = len(arguments)
+        most: i64 = limits.hash_max_listpack_entries
+        if (stop - start) >> 1 > most and len(set(arguments[start : start + 2 * most + 2 : 2])) > most:
+            self._convert_to_table()
+            return
         while start < stop:
             length: i64 = len(arguments[start])
             if length > limits.hash_max_listpack_value:

@@ -20,11 +20,11 @@ A new sketch is sparse. It becomes dense if it would be too long, or a register 
 """
 
 import math
-from typing import Final
+from typing import Final, final
 
 from librt.strings import BytesWriter, read_i32_le, read_i64_le, write_i64_le
 from librt.vecs import vec
-from mypy_extensions import i64, u8
+from mypy_extensions import i64
 
 from trivet_node.values.progress import PROGRESS
 
@@ -57,8 +57,10 @@ _BEYOND: Final = 2**63
 # Eight registers are handled at once: as the bytes of a word, or as the six bytes that they have in a dense sketch.
 _WORD_BYTES: Final = 8
 _PACKED_WORD_BYTES: Final = 6
+_TOP_BITS: Final = 0x820820820820
 _BYTES: Final[list[bytes]] = [bytes([byte]) for byte in range(256)]
 _ALL_ZERO: Final = bytes(REGISTERS)
+_ZERO_WORDS: Final[vec[i64]] = vec[i64]([0] * (REGISTERS // _WORD_BYTES))
 _NO_COUNTS: Final[vec[i64]] = vec[i64]([0] * 64)
 _EMPTY_SKETCH: Final = b"HYLL" + bytes([_SPARSE]) + bytes(_HEADER_BYTES - _ENCODING_AT - 1) + b"\x7f\xff"
 # The weight of a register is 2**-value in units of 2**-32, shifted by this many bits; or 1 if the register is zero.
@@ -186,42 +188,76 @@ def make_dense(sketch: bytearray) -> bool:
 
 def read_registers(sketch: bytes | bytearray) -> bytes | None:
     """Return the registers, one byte each; None if the sketch is invalid."""
-    text = bytes(sketch)
-    if text[_ENCODING_AT] == _DENSE:
-        return _unpacked(text)
-    writer = BytesWriter()
-    writer.write(_ALL_ZERO)
-    index: i64 = 0
-    at: i64 = _HEADER_BYTES
-    end: i64 = len(text)
-    while at < end:
-        first: i64 = text[at]
-        stop = index + _run_length(text, at)
-        if stop > REGISTERS:
-            return None
-        while first >= 0x80 and index < stop:
-            writer[index] = u8(_value_of(first))
-            index += 1
-        index = stop
-        at += _run_bytes(first)
-    return writer.getvalue() if index == REGISTERS else None
+    union = Union()
+    return union.registers() if union.add(sketch) else None
 
 
-def largest(one: bytes, other: bytes) -> bytes:
-    """Return the larger value for each register.
+@final
+class Union:
+    """The largest value of each register in some sketches. A word has eight registers, packed as in a dense sketch."""
 
-    Registers have six bits. `kept` has the seventh bit of a byte set if the first register is not smaller.
-    """
-    writer = BytesWriter()
-    sevenths: i64 = 0x4040404040404040
-    at: i64 = 0
-    while at < REGISTERS:
-        first = read_i64_le(one, at)
-        second = read_i64_le(other, at)
-        kept = ((first | sevenths) - second) & sevenths
-        write_i64_le(writer, second ^ ((first ^ second) & (kept - (kept >> 6))))
-        at += _WORD_BYTES
-    return writer.getvalue()
+    def __init__(self) -> None:
+        self.has_dense: bool = False
+        self._words: vec[i64] = _ZERO_WORDS[:]
+
+    def add(self, sketch: bytes | bytearray) -> bool:
+        """Return False if the sketch is invalid."""
+        text = bytes(sketch)
+        if not is_dense(text):
+            return self._add_sparse(text)
+        self.has_dense = True
+        words = self._words
+        tops: i64 = _TOP_BITS
+        lows: i64 = 0x7DF7DF7DF7DF
+        at: i64 = _HEADER_BYTES + _PACKED_WORD_BYTES - _WORD_BYTES
+        for place in range(len(words)):
+            old = words[place]
+            new = read_i64_le(text, at) >> 16
+            differing = old ^ new
+            # Each register has its top bit set here if the old one is not smaller: first by the five lower bits alone.
+            kept = (old | tops) - (new & lows)
+            kept = (kept ^ (kept ^ old) & differing) & tops
+            # The last term has all bits of the registers that are not kept.
+            words[place] = old ^ differing & ((tops | lows) - (kept << 1) + (kept >> 5))
+            at += _PACKED_WORD_BYTES
+        return True
+
+    def _add_sparse(self, text: bytes) -> bool:
+        words = self._words
+        index: i64 = 0
+        at: i64 = _HEADER_BYTES
+        end: i64 = len(text)
+        while at < end:
+            first: i64 = text[at]
+            stop = index + _run_length(text, at)
+            if stop > REGISTERS:
+                return False
+            while first >= 0x80 and index < stop:
+                shift = (index & 7) * 6
+                growth = _value_of(first) - (words[index >> 3] >> shift & 63)
+                words[index >> 3] += max(growth, i64(0)) << shift
+                index += 1
+            index = stop
+            at += _run_bytes(first)
+        return index == REGISTERS
+
+    def estimate(self) -> int:
+        """Return the estimated number of elements, in the way of estimate_of()."""
+        weight: i64 = 0
+        seen: i64 = 0
+        for word in self._words:
+            seen |= word
+            weight += _word_weight(word)
+        return _estimate_by_weight(weight) if seen & _TOP_BITS == 0 else estimate(self.registers())
+
+    def registers(self) -> bytes:
+        """Return the registers, one byte each."""
+        writer = BytesWriter()
+        for packed in self._words:
+            word = (packed & 0xFFFFFF) | (packed << 8 & 0x00FFFFFF00000000)
+            word = (word & 0x00000FFF00000FFF) | (word << 4 & 0x0FFF00000FFF0000)
+            write_i64_le(writer, (word & 0x003F003F003F003F) | (word << 2 & 0x3F003F003F003F00))
+        return writer.getvalue()
 
 
 def estimate(registers: bytes) -> int:
@@ -242,27 +278,34 @@ def estimate_of(sketch: bytearray) -> int:
     weights gives the same result, and is several times faster than a histogram.
     """
     text = bytes(sketch)
-    is_text_dense = is_dense(text)
-    weight = _dense_weight(text) if is_text_dense else _sparse_weight(text)
+    weight = _dense_weight(text) if is_dense(text) else _sparse_weight(text)
     if weight < 0:
-        return estimate(_unpacked(text)) if is_text_dense else -1
+        registers = read_registers(text)
+        return -1 if registers is None else estimate(registers)
+    return _estimate_by_weight(weight)
+
+
+def _estimate_by_weight(weight: i64) -> int:
     return _estimate(float(weight >> _WEIGHT_SHIFT) * _WEIGHT_UNIT, weight & _ZEROS_MASK)
 
 
 def _dense_weight(text: bytes) -> i64:
     """Return the weight of all registers; -1 if one is 32 or more."""
-    pairs = _PAIR_WEIGHTS
     weight: i64 = 0
     seen: i64 = 0
     at: i64 = _HEADER_BYTES + _PACKED_WORD_BYTES - _WORD_BYTES
     while at <= _DENSE_BYTES - _WORD_BYTES:
         word = read_i64_le(text, at) >> 16
         seen |= word
-        weight += (
-            pairs[word & 0x7DF] + pairs[word >> 12 & 0x7DF] + pairs[word >> 24 & 0x7DF] + pairs[word >> 36 & 0x7DF]
-        )
+        weight += _word_weight(word)
         at += _PACKED_WORD_BYTES
-    return weight if seen & 0x820820820820 == 0 else -1
+    return weight if seen & _TOP_BITS == 0 else -1
+
+
+def _word_weight(word: i64) -> i64:
+    """Return the weight of eight packed registers, if they are below 32."""
+    pairs = _PAIR_WEIGHTS
+    return pairs[word & 0x7DF] + pairs[word >> 12 & 0x7DF] + pairs[word >> 24 & 0x7DF] + pairs[word >> 36 & 0x7DF]
 
 
 def _sparse_weight(text: bytes) -> i64:
@@ -499,18 +542,6 @@ def _packed(registers: bytes) -> bytes:
         size += _PACKED_WORD_BYTES
         writer.truncate(size)
         at += _WORD_BYTES
-    return writer.getvalue()
-
-
-def _unpacked(text: bytes) -> bytes:
-    writer = BytesWriter()
-    stop: i64 = _HEADER_BYTES + _PACKED_WORD_BYTES
-    while stop <= _DENSE_BYTES:
-        word = read_i64_le(text, stop - _WORD_BYTES)
-        word = (word >> 16 & 0xFFFFFF) | (word >> 8 & 0x00FFFFFF00000000)
-        word = (word & 0x00000FFF00000FFF) | (word << 4 & 0x0FFF00000FFF0000)
-        write_i64_le(writer, (word & 0x003F003F003F003F) | (word << 2 & 0x3F003F003F003F00))
-        stop += _PACKED_WORD_BYTES
     return writer.getvalue()
 
 

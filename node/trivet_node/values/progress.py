@@ -109,35 +109,45 @@ def encode_with_progress(arguments: list[bytes]) -> bytes:
 
 
 def sort_in_runs(items: list[T], key: Callable[[T], Any] | None = None, reverse: bool = False) -> list[T]:
-    """Do the same as sorted(), and report progress. No step sorts much more than one run.
+    """Do the same as sorted(), and report progress."""
+    if len(items) <= _RUN_LENGTH:
+        return _sort(items[:], key, reverse)
+    result: list[T] = []
+    for _ in sorting_steps(items, key, reverse, _RUN_LENGTH, result):
+        pass
+    return result
+
+
+def sorting_steps(
+    items: list[T], key: Callable[[T], Any] | None, reverse: bool, run_length: int, result: list[T]
+) -> Iterator[None]:
+    """Fill the empty `result` with the sorted items. No step sorts much more than one run.
 
     Samples of the sorted runs give the bounds of ranges with about equally many items. Each range is then collected
     from all runs, and sorted. This is a sample sort.
     """
-    if len(items) <= _RUN_LENGTH:
-        return _sort(items[:], key, reverse)
     runs: list[list[Any]] = []
-    for start in range(0, len(items), _RUN_LENGTH):
-        run: list[Any] = items[start : start + _RUN_LENGTH]
+    for start in range(0, len(items), run_length):
+        run: list[Any] = items[start : start + run_length]
         # Equal items keep their order, because they are reversed twice.
         runs.append(_sort(run[::-1] if reverse else run, key, False))
+        yield
     if reverse:
         runs.reverse()
     samples = sort_in_runs([item for run in runs for item in run[::_SAMPLE_DISTANCE]], key)
-    result: list[T] = []
-    for sample in samples[:: _RUN_LENGTH // _SAMPLE_DISTANCE]:
+    for sample in samples[:: run_length // _SAMPLE_DISTANCE]:
         bound: Any = sample if key is None else key(sample)
         below: list[T] = []
         for run in runs:
             _move_first(run, bisect_left(run, bound, key=key), below)
-        result += _sort(below, key, False)
+        result.extend(_sort(below, key, False))
         # Any number of items can equal the bound. They need no sorting.
         for run in runs:
             _move_first(run, bisect_right(run, bound, key=key), result)
-    result += _sort([item for run in runs for item in run], key, False)
+        yield
+    result.extend(_sort([item for run in runs for item in run], key, False))
     if reverse:
         result.reverse()
-    return result
 
 
 def _move_first(source: list[T], count: int, target: list[T]) -> None:

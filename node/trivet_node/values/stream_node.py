@@ -173,25 +173,35 @@ class NodeCursor:
 
     def first(self) -> bool:
         """Move to the first entry."""
-        # The master's terminator is between its fields and the first entry.
-        return self._enter(listpack.skip(self.pack, self._master_fields, self._master_number + 1))
+        return self._enter(self._first_at())
 
-    def first_from(self, milliseconds: int, sequence: int) -> bool:
-        """Move to the first entry whose ID is at least this one.
+    def seek(self, milliseconds: int, sequence: int) -> bool:
+        """Move to the first entry whose ID is at least this one. If that is a later one, continue from the present.
 
         Most ranges begin inside a node. To skip the entries before, only their milliseconds are compared.
         """
         # Limit the difference, so that it fits into 64 bits. The loop below compares the whole IDs.
         wanted: i64 = max(min(milliseconds - self._base_milliseconds, _FAR), 0)
-        more = self._enter(self._skip_to(wanted))
-        while more and (self.milliseconds, self.sequence) < (milliseconds, sequence):
+        continues = self.at != 0 and self.is_before(milliseconds, sequence)
+        more = self._enter(self._skip_to(self._next_at() if continues else self._first_at(), wanted))
+        while more and self.is_before(milliseconds, sequence):
             more = self.next()
         return more
 
-    def _skip_to(self, wanted: i64) -> i64:
-        """Return the position of the first entry whose difference in milliseconds is at least `wanted`."""
+    def is_before(self, milliseconds: int, sequence: int) -> bool:
+        return self.sequence < sequence if self.milliseconds == milliseconds else self.milliseconds < milliseconds
+
+    def _first_at(self) -> i64:
+        # The master's terminator is between its fields and the first entry.
+        return listpack.skip(self.pack, self._master_fields, self._master_number + 1)
+
+    def _next_at(self) -> i64:
+        lp_count = self.number if self.has_same_fields() else 2 * self.number
+        return listpack.skip(self.pack, self.content, lp_count + 1)
+
+    def _skip_to(self, at: i64, wanted: i64) -> i64:
+        """Return the position of the first entry from `at` on whose difference in milliseconds is at least `wanted`."""
         pack = self.pack
-        at = listpack.skip(pack, self._master_fields, self._master_number + 1)
         while pack[at] != _END:
             flags: i64 = listpack.number(pack, at)
             place = listpack.after(pack, at)
@@ -212,8 +222,7 @@ class NodeCursor:
 
     def next(self) -> bool:
         """Move to the next entry."""
-        lp_count = self.number if self.has_same_fields() else 2 * self.number
-        return self._enter(listpack.skip(self.pack, self.content, lp_count + 1))
+        return self._enter(self._next_at())
 
     def last(self) -> bool:
         """Move to the last entry."""

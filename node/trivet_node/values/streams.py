@@ -174,7 +174,7 @@ class Stream(Value):
         return deleted
 
     def has(self, entry_id: int) -> bool:
-        return EntryCursor(self, entry_id, entry_id, backwards=False).next()
+        return EntryFinder(self).find(entry_id)
 
     def edge_id(self, first: bool, includes_deleted: bool) -> int:
         """Return the ID of the first or last entry. If there is none, return the largest or smallest possible ID.
@@ -337,14 +337,14 @@ class Stream(Value):
         self.first_id = self.edge_id(first=True, includes_deleted=False) if self.length > 0 else SMALLEST_ID
 
     def _delete_one(self, entry_id: int) -> bool:
-        cursor = EntryCursor(self, entry_id, entry_id, backwards=False)
-        if not cursor.next():
+        finder = EntryFinder(self)
+        if not finder.find(entry_id):
             return False
-        node = cursor.node
+        node = finder.node
         if live_count(node.pack) == 1:
-            self._drop_node(cursor.node_id)
+            self._drop_node(finder.node_id)
         else:
-            self._put_node(cursor.node_id, with_deleted(node.pack, [node.at]))
+            self._put_node(finder.node_id, with_deleted(node.pack, [node.at]))
         self._shorten(1)
         return True
 
@@ -440,7 +440,6 @@ class EntryCursor:
     """
 
     def __init__(self, stream: Stream, start: int, end: int, *, backwards: bool) -> None:
-        self.node_id: int = SMALLEST_ID
         self.node: NodeCursor = _EMPTY_NODE
         self.includes_deleted: bool = False
         self._start_milliseconds: int = milliseconds_of(start)
@@ -497,14 +496,13 @@ class EntryCursor:
         PROGRESS.step()
         pack = self._nodes.value()
         assert isinstance(pack, bytes)
-        self.node_id = self._nodes.key
-        self.node = NodeCursor(self.node_id, pack)
+        self.node = NodeCursor(self._nodes.key, pack)
         self._is_inside = True
         if self._backwards:
             return self.node.last()
         if self._is_within:
             return self.node.first()
-        return self.node.first_from(self._start_milliseconds, self._start_sequence)
+        return self.node.seek(self._start_milliseconds, self._start_sequence)
 
     def _is_from_start(self) -> bool:
         node = self.node
@@ -517,6 +515,37 @@ class EntryCursor:
         if node.milliseconds != self._end_milliseconds:
             return node.milliseconds < self._end_milliseconds
         return node.sequence <= self._end_sequence
+
+
+@final
+class EntryFinder:
+    """Finds entries by their IDs. If the IDs ascend, it reads each node only once.
+
+    After find() has returned True, `node` is at the entry. The stream must not change meanwhile.
+    """
+
+    def __init__(self, stream: Stream) -> None:
+        self.node_id: int = SMALLEST_ID
+        self.node: NodeCursor = _EMPTY_NODE
+        self._nodes: Cursor = Cursor(stream.closed_nodes())
+
+    def find(self, entry_id: int) -> bool:
+        nodes = self._nodes
+        if not (nodes.seek_floor(entry_id) or nodes.seek_first()):
+            return False
+        pack = nodes.value()
+        assert isinstance(pack, bytes)
+        if self.node is _EMPTY_NODE or nodes.key != self.node_id:
+            PROGRESS.step()
+            self.node_id = nodes.key
+            self.node = NodeCursor(nodes.key, pack)
+        milliseconds, sequence = milliseconds_of(entry_id), sequence_of(entry_id)
+        node = self.node
+        more = node.seek(milliseconds, sequence)
+        # After XSETID, smaller IDs can follow a deleted entry.
+        while more and (node.is_deleted() or node.is_before(milliseconds, sequence)):
+            more = node.next()
+        return more and node.milliseconds == milliseconds and node.sequence == sequence
 
 
 def content_bytes(arguments: list[bytes], first: i64) -> int:

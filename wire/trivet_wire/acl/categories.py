@@ -41,7 +41,10 @@ class CommandCatalog:
         self.writers = writers
         self._categories = dict(categories)
         self._subcommands: dict[str, list[str]] = {}
-        for name in categories:
+        self._by_category: dict[str, list[str]] = {}
+        for name, own in categories.items():
+            for category in own:
+                self._by_category.setdefault(category, []).append(name)
             container, bar, _ = name.partition("|")
             if bar:
                 self._subcommands.setdefault(container, []).append(name)
@@ -56,8 +59,8 @@ class CommandCatalog:
         """Return the full names of a command's subcommands."""
         return self._subcommands.get(name, [])
 
-    def in_category(self, category: str) -> list[str]:
-        return [name for name, categories in self._categories.items() if category in categories]
+    def in_category(self, category: str) -> Sequence[str]:
+        return self._by_category.get(category, [])
 
     def categories(self) -> list[str]:
         """Return the names for ACL CAT."""

@@ -16,14 +16,20 @@ from trivet_wire.acl.selector import Selector
 
 def command_rules(selector: Selector) -> bytes:
     """Return the rules for the commands, separated by spaces."""
+    if selector.described is None:
+        selector.described = b" ".join(_rules(selector))
+    return selector.described
+
+
+def _rules(selector: Selector) -> list[bytes]:
     older = selector.catalog.without_modules
     rules = _short_rules(attrs.evolve(selector, catalog=older, commands=selector.commands.intersection(older.names())))
     built = Selector(selector.catalog)
     for rule in rules:
         built.apply(rule)
     if built.commands != selector.commands or any(name not in older for name in selector.first_arguments):
-        rules = [rules[0], *selector.given_rules]
-    return b" ".join(rules)
+        return [rules[0], *selector.given_rules]
+    return rules
 
 
 def _short_rules(selector: Selector) -> list[bytes]:
@@ -62,7 +68,7 @@ def _best_categories(selector: Selector, adds: bool) -> list[str]:
 def _count(selector: Selector, category: str, adds: bool) -> tuple[int, int]:
     """Return how many commands of a category the selector does not treat like the rule, and how many it does."""
     names = selector.catalog.in_category(category)
-    allowed = sum(1 for name in names if name in selector.commands)
+    allowed = len(selector.commands.intersection(names))
     return (len(names) - allowed, allowed) if adds else (allowed, len(names) - allowed)
 
 

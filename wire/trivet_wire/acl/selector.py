@@ -102,7 +102,8 @@ class Selector:
 
     With `future_commands`, commands that the server gets later are allowed as well. `first_arguments` allow a refused
     command if its first argument is one of them. `given_rules` are the rules about commands since the last one about
-    all commands, without those that a later one repeats or reverses.
+    all commands, without those that a later one repeats or reverses. `described` keeps the result of
+    command_rules() until the next rule, because finding it visits all commands many times.
     """
 
     catalog: CommandCatalog
@@ -115,6 +116,7 @@ class Selector:
     keys: list[KeyPattern] = attrs.field(factory=list)
     all_channels: bool = False
     channels: list[bytes] = attrs.field(factory=list)
+    described: bytes | None = None
 
     def copy(self) -> "Selector":
         return attrs.evolve(
@@ -128,6 +130,7 @@ class Selector:
 
     def apply(self, rule: bytes) -> None:
         """Apply one rule about commands, keys or channels. Raises RuleError."""
+        self.described = None
         word = rule.lower()
         if word == b"alldbs" or self._names_missing_command(word):
             return

@@ -3,6 +3,7 @@
 Clients and sentinels learn from them which node serves which slots.
 """
 
+from functools import lru_cache
 from typing import Final
 
 from trivet_node.clients.client import Client
@@ -19,6 +20,11 @@ from trivet_node.server.state import Server
 from trivet_wire.places import HOST_ID, ZONE
 from trivet_wire.replies import ReplyBuffer
 from trivet_wire.slots import SLOT_COUNT
+
+# Clients ask often, slots seldom move, and there can be thousands of ranges. So the encoded ranges are cached, by all
+# that they contain. A few replies are kept, because clients differ in their protocol and in the addresses they get.
+_CACHED_REPLIES: Final = 4
+_CACHED_SHARDS: Final = 256
 
 
 def my_id(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -60,27 +66,37 @@ def count_failure_reports(server: Server, client: Client, arguments: list[bytes]
 def slots(server: Server, client: Client, arguments: list[bytes]) -> None:
     """CLUSTER SLOTS. For each range of slots it returns the primary and the replicas that clients may read from."""
     state = cluster_state(server)
-    ranges: list[tuple[int, int, int, bytes]] = []
+    readable: dict[str, list[ClusterNode]] = {}
+    for node in state.nodes.values():
+        if node.primary_id and _is_readable(node):
+            readable.setdefault(node.primary_id, []).append(node)
+    encoded = ReplyBuffer()
+    encoded.protocol = client.reply.protocol
+    owners: list[tuple[int, int, bytes]] = []
     for primary in state.voters():
-        nodes = [primary, *[node for node in state.replicas_of(primary) if _is_readable(node)]]
-        # There can be thousands of ranges: encode the nodes only once.
-        encoded = ReplyBuffer()
-        encoded.protocol = client.reply.protocol
+        nodes = [primary, *sorted(readable.get(primary.id, []), key=_id_of)]
         for node in nodes:
             _reply_slot_node(state, client, encoded, node)
-        data = encoded.take()
-        ranges += [(first, last, len(nodes), data) for first, last in slot_ranges(primary.slots)]
-    ranges.sort(key=_first_slot)
-    client.reply.array(len(ranges))
+        owners.append((primary.slots, len(nodes), encoded.take()))
+    client.reply.raw(_encoded_slots(tuple(owners)))
+
+
+def _id_of(node: ClusterNode) -> str:
+    return node.id
+
+
+@lru_cache(maxsize=_CACHED_REPLIES)
+def _encoded_slots(owners: tuple[tuple[int, int, bytes], ...]) -> bytes:
+    """Return the reply of CLUSTER SLOTS. Each shard is given by its slots, its number of nodes and their encoding."""
+    ranges = sorted([(first, last, count, data) for slots, count, data in owners for first, last in slot_ranges(slots)])
+    reply = ReplyBuffer()
+    reply.array(len(ranges))
     for first, last, count, data in ranges:
-        client.reply.array(2 + count)
-        client.reply.integer(first)
-        client.reply.integer(last)
-        client.reply.raw(data)
-
-
-def _first_slot(entry: tuple[int, int, int, bytes]) -> int:
-    return entry[0]
+        reply.array(2 + count)
+        reply.integer(first)
+        reply.integer(last)
+        reply.raw(data)
+    return reply.take()
 
 
 def _reply_slot_node(state: ClusterState, client: Client, reply: ReplyBuffer, node: ClusterNode) -> None:
@@ -114,14 +130,10 @@ def shards(server: Server, client: Client, arguments: list[bytes]) -> None:
     found = _shards(state)
     reply = client.reply
     reply.array(len(found))
-    for nodes in found:
+    for _, _, encoded_ranges, nodes in found:
         reply.map(2)
         reply.bulk(b"slots")
-        ranges = slot_ranges(nodes[0].slots)
-        reply.array(2 * len(ranges))
-        for first, last in ranges:
-            reply.integer(first)
-            reply.integer(last)
+        reply.raw(encoded_ranges)
         reply.bulk(b"nodes")
         reply.array(len(nodes))
         for node in nodes:
@@ -138,23 +150,33 @@ def shard_ids(server: Server, client: Client, arguments: list[bytes]) -> None:
         client.reply.bulk_text(node.shard_id or node.id)
 
 
-def _shards(state: ClusterState) -> list[list[ClusterNode]]:
-    """Return the nodes of each shard, ordered by first slot. The owner of the slots comes first."""
+def _shards(state: ClusterState) -> list[tuple[int, str, bytes, list[ClusterNode]]]:
+    """Return each shard's first slot, first node's ID, encoded ranges and nodes. The owner of the slots comes first."""
     shards: dict[str, list[ClusterNode]] = {}
     for node in [state.myself, *state.other_nodes()]:
         shards.setdefault(node.shard_id or node.id, []).append(node)
+    found: list[tuple[int, str, bytes, list[ClusterNode]]] = []
     for nodes in shards.values():
         nodes.sort(key=_order_in_shard)
-    return sorted(shards.values(), key=_order_of_shard)
+        first_slot, encoded_ranges = _encoded_ranges(nodes[0].slots)
+        found.append((first_slot, nodes[0].id, encoded_ranges, nodes))
+    return sorted(found)
 
 
 def _order_in_shard(node: ClusterNode) -> tuple[bool, bool, str]:
     return (node.slots == 0, not node.is_primary(), node.id)
 
 
-def _order_of_shard(nodes: list[ClusterNode]) -> tuple[int, str]:
-    ranges = slot_ranges(nodes[0].slots)
-    return (ranges[0][0] if ranges else SLOT_COUNT, nodes[0].id)
+@lru_cache(maxsize=_CACHED_SHARDS)
+def _encoded_ranges(slots: int) -> tuple[int, bytes]:
+    """Return the first slot, or SLOT_COUNT if there is none, and the ranges as CLUSTER SHARDS has them."""
+    ranges = slot_ranges(slots)
+    reply = ReplyBuffer()
+    reply.array(2 * len(ranges))
+    for first, last in ranges:
+        reply.integer(first)
+        reply.integer(last)
+    return ranges[0][0] if ranges else SLOT_COUNT, reply.take()
 
 
 def _reply_shard_node(state: ClusterState, client: Client, node: ClusterNode) -> None:

@@ -180,15 +180,10 @@ def _sort_elements(database: Database, key: bytes, options: SortOptions) -> list
     elements = _in_order(value, 0, length, False)
     if alpha and by is None and (options.target is not None or not _has_nul(elements)):
         return sort_in_runs(elements, reverse=options.descending)[start:stop]
-    weights = (
-        _text_weights(database, elements, by, options.target is None)
-        if alpha
-        else _numeric_weights(database, elements, by)
-    )
     if not alpha:
-        weights = sort_in_runs(weights, reverse=options.descending)
-        found = [weights[index][1] for index in with_progress(range(start, stop))]
-    elif by is not None and stop - start != length:
+        return _sort_by_numbers(elements, _numeric_weights(database, elements, by), options.descending, start, stop)
+    weights = _text_weights(database, elements, by, options.target is None)
+    if by is not None and stop - start != length:
         found = [elements[index] for index in with_progress(_partial_order(weights, options.descending, start, stop))]
     else:
         order = sort_in_runs(list(range(length)), key=weights.__getitem__, reverse=options.descending)
@@ -196,6 +191,31 @@ def _sort_elements(database: Database, key: bytes, options: SortOptions) -> list
         release(order)
     release(weights)
     return found
+
+
+def _sort_by_numbers(
+    elements: list[bytes], weights: list[float], descending: bool, start: i64, stop: i64
+) -> list[bytes]:
+    """Return the elements from rank `start` to before `stop`.
+
+    Python compares floats several times faster than pairs of a float and bytes. So the elements of each weight are
+    sorted afterwards.
+    """
+    order = sort_in_runs(list(range(len(weights))), key=weights.__getitem__, reverse=descending)
+    found: list[bytes] = []
+    end: i64 = 0
+    while end < stop:
+        first = end
+        weight = weights[order[first]]
+        while end < len(order) and weights[order[end]] == weight:
+            PROGRESS.step()
+            found.append(elements[order[end]])
+            end += 1
+        if end - first > 1 and end > start:
+            found[first:] = sort_in_runs(found[first:], reverse=descending)
+    release(order)
+    release(weights)
+    return found[start:stop]
 
 
 def _has_nul(elements: list[bytes]) -> bool:
@@ -206,7 +226,7 @@ def _has_nul(elements: list[bytes]) -> bool:
     return False
 
 
-def _partial_order(weights: list[tuple[float, bytes]], descending: bool, start: int, stop: int) -> list[int]:
+def _partial_order(weights: list[bytes], descending: bool, start: int, stop: int) -> list[int]:
     """Return the indices of the weights from rank `start` to before `stop`.
 
     With BY and LIMIT, Redis only sorts this part. Its algorithm is not stable, and the order of equal weights must
@@ -249,9 +269,9 @@ def _in_order(value: object, start: i64, stop: i64, from_end: bool) -> list[byte
     return members
 
 
-def _numeric_weights(database: Database, elements: list[bytes], by: Pattern | None) -> list[tuple[float, bytes]]:
+def _numeric_weights(database: Database, elements: list[bytes], by: Pattern | None) -> list[float]:
     """Return the weights for numeric sorting. A missing key has the weight 0."""
-    weights: list[tuple[float, bytes]] = []
+    weights: list[float] = []
     failed = False
     for element in elements:
         PROGRESS.step()
@@ -259,7 +279,7 @@ def _numeric_weights(database: Database, elements: list[bytes], by: Pattern | No
         number = 0.0 if text is None else _parse_number(text)
         # All keys are looked up before the error is raised, for the same hits and misses as in Redis.
         failed = failed or number is None
-        weights.append((number or 0.0, element))
+        weights.append(number or 0.0)
     if failed:
         raise CommandError(_NOT_A_NUMBER)
     return weights
@@ -274,18 +294,14 @@ def _parse_number(text: bytes) -> float | None:
     return None if number is None or 0.0 < abs(number) < _SMALLEST_NORMAL else number
 
 
-def _text_weights(
-    database: Database, elements: list[bytes], by: Pattern | None, as_text: bool
-) -> list[tuple[float, bytes]]:
-    """Return the weights for ALPHA. A missing key comes first. `as_text` cuts the texts at the first NUL."""
-    weights: list[tuple[float, bytes]] = []
+def _text_weights(database: Database, elements: list[bytes], by: Pattern | None, as_text: bool) -> list[bytes]:
+    """Return the weights for ALPHA. `as_text` cuts the texts at the first NUL."""
+    weights: list[bytes] = []
     for element in elements:
         PROGRESS.step()
         word = element if by is None else by.look_up(database, element)
-        if word is None:
-            weights.append((0.0, b""))
-        else:
-            weights.append((1.0, errors.c_string(word) if as_text else word))
+        # A missing key comes before an empty text.
+        weights.append(b"" if word is None else b"+" + (errors.c_string(word) if as_text else word))
     return weights
 
 

@@ -5,7 +5,7 @@ from typing import Final
 
 from trivet_node.clients.client import Client
 from trivet_node.command import FLAG_NAMES, LOADING, STALE, Command, CommandError, KeySpec, keys_with_flags
-from trivet_node.commands.documentation import help_, load, reply_description, reply_documentation
+from trivet_node.commands.documentation import help_, load, reply_descriptions, reply_documentation
 from trivet_node.server.state import Server
 from trivet_wire.commands.command import reply_list, reply_words
 from trivet_wire.replies import ReplyBuffer
@@ -20,8 +20,7 @@ def command(server: Server, client: Client, arguments: list[bytes]) -> None:
     """COMMAND."""
     commands = server.commands()
     client.reply.array(len(commands))
-    for found in commands:
-        reply_description(client.reply, reply_info, found)
+    reply_descriptions(client.reply, reply_info, commands)
 
 
 def count(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -40,7 +39,7 @@ def info(server: Server, client: Client, arguments: list[bytes]) -> None:
         if found is None:
             client.reply.null()
         else:
-            reply_description(client.reply, reply_info, found)
+            reply_descriptions(client.reply, reply_info, [found])
 
 
 def docs(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -49,8 +48,7 @@ def docs(server: Server, client: Client, arguments: list[bytes]) -> None:
     if len(arguments) > 2:
         found = [command for name in arguments[2:] if (command := server.find_command(name)) is not None]
     client.reply.map(len(found))
-    for command in found:
-        reply_description(client.reply, reply_documentation, command)
+    reply_descriptions(client.reply, reply_documentation, found)
 
 
 def list_(server: Server, client: Client, arguments: list[bytes]) -> None:

@@ -10,14 +10,14 @@ from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.command import FAST, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MAX, integer_in, option
 from trivet_node.commands.streams.arguments import parse_entry_id, parse_range_start
-from trivet_node.commands.streams.entry_reply import EntryReply, add_entry
+from trivet_node.commands.streams.entry_reply import EntryReply
 from trivet_node.commands.streams.groups import GroupEffects, active_consumer
 from trivet_node.commands.streams.lookup import group_of, read_to_change
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
 from trivet_node.values.stream_groups import PendingCursor
 from trivet_node.values.stream_ids import SMALLEST_ID, id_text, parse_id
-from trivet_node.values.streams import Stream
+from trivet_node.values.streams import EntryFinder, Stream
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
 
@@ -105,10 +105,11 @@ def xclaim(server: Server, client: Client, arguments: list[bytes]) -> None:
     if moves:
         group.last_id = claim.last_id
     claimed = EntryReply(client.reply.protocol)
+    entries = EntryFinder(stream)
     for place, entry_id in enumerate(claim.ids, 5):
         PROGRESS.step()
         pending = group.find(entry_id)
-        if not stream.has(entry_id):
+        if not entries.find(entry_id):
             if pending is not None:
                 effects.claim(entry_id, pending, arguments[place])
                 group.drop(entry_id, pending)
@@ -123,7 +124,7 @@ def xclaim(server: Server, client: Client, arguments: list[bytes]) -> None:
         consumer = active_consumer(server, client, key, group, arguments[3])
         consumer.active_ms = now_ms
         pending = group.assign(entry_id, pending, consumer, claim.delivered_ms, deliveries)
-        _add_claimed(claimed, stream, entry_id, claim.just_ids)
+        _add_claimed(claimed, entries, entry_id, claim.just_ids)
         effects.claim(entry_id, pending, arguments[place])
     if moves and not effects.changes:
         effects.set_last_id()
@@ -132,11 +133,12 @@ def xclaim(server: Server, client: Client, arguments: list[bytes]) -> None:
     claimed.append_to(client.reply)
 
 
-def _add_claimed(claimed: EntryReply, stream: Stream, entry_id: int, just_id: bool) -> None:
+def _add_claimed(claimed: EntryReply, entries: EntryFinder, entry_id: int, just_id: bool) -> None:
+    """Add the entry that `entries` has just found."""
     if just_id:
         claimed.add_text(id_text(entry_id))
     else:
-        add_entry(claimed, stream, entry_id)
+        claimed.add(entries.node)
 
 
 def xautoclaim(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -158,6 +160,7 @@ def xautoclaim(server: Server, client: Client, arguments: list[bytes]) -> None:
     claimed = EntryReply(client.reply.protocol)
     gone: list[bytes] = []
     attempts = count * _ATTEMPTS
+    entries = EntryFinder(value)
     cursor = PendingCursor(group.pending)
     more = cursor.seek(start)
     while attempts > 0 and count > 0 and more:
@@ -165,7 +168,7 @@ def xautoclaim(server: Server, client: Client, arguments: list[bytes]) -> None:
         attempts -= 1
         entry_id = cursor.entry_id()
         pending = cursor.pending()
-        if not value.has(entry_id):
+        if not entries.find(entry_id):
             effects.claim(entry_id, pending)
             group.drop(entry_id, pending)
             gone.append(id_text(entry_id))
@@ -177,7 +180,7 @@ def xautoclaim(server: Server, client: Client, arguments: list[bytes]) -> None:
             consumer.active_ms = now_ms
             deliveries = pending.deliveries + (0 if just_ids else 1)
             pending = group.assign(entry_id, pending, consumer, now_ms, deliveries)
-            _add_claimed(claimed, value, entry_id, just_ids)
+            _add_claimed(claimed, entries, entry_id, just_ids)
             effects.claim(entry_id, pending)
             count -= 1
         more = cursor.next()

@@ -3,14 +3,14 @@
 from typing import final
 
 from trivet_node.clients.client import Client
-from trivet_node.commands.streams.entry_reply import EntryReply, Quota, add_entry
+from trivet_node.commands.streams.entry_reply import EntryReply, Quota
 from trivet_node.commands.streams.groups import GroupEffects, active_consumer
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
 from trivet_node.values.stream_groups import UNKNOWN_READ, Consumer, Group, Pending, PendingCursor
 from trivet_node.values.stream_idle import take_idle
 from trivet_node.values.stream_ids import id_text, signed
-from trivet_node.values.streams import EntryCursor, Stream
+from trivet_node.values.streams import EntryCursor, EntryFinder, Stream
 
 
 @final
@@ -56,6 +56,7 @@ class Delivery:
         """
         self._shows_deliveries = True
         group = self._group
+        finder = EntryFinder(self._stream)
         taken: list[int] = []
         while quota.has_room(self.entries):
             PROGRESS.step()
@@ -64,10 +65,9 @@ class Delivery:
                 break
             pending = group.find(entry_id)
             assert pending is not None
-            walk = EntryCursor(self._stream, entry_id, entry_id, backwards=False)
-            walk.next()
+            finder.find(entry_id)
             idle_ms = signed(self._now_ms - pending.delivered_ms)
-            self.entries.add_with_deliveries(walk.node, idle_ms, signed(pending.deliveries))
+            self.entries.add_with_deliveries(finder.node, idle_ms, signed(pending.deliveries))
             taken.append(entry_id)
         # With CLAIM 0, an entry is idle again as soon as it is assigned. So the search above must have ended.
         for taken_id in taken:
@@ -101,12 +101,14 @@ class Delivery:
     def deliver_pending(self, start: int, quota: Quota) -> None:
         """Deliver the consumer's pending entries from `start` on again, while the quota has room."""
         entries = self.entries
+        finder = EntryFinder(self._stream)
         cursor = PendingCursor(self._consumer.pending)
         more = cursor.seek(start)
         while more and quota.has_room(entries):
             PROGRESS.step()
             entry_id = cursor.entry_id()
-            if add_entry(entries, self._stream, entry_id):
+            if finder.find(entry_id):
+                entries.add(finder.node)
                 pending = cursor.pending()
                 self._assign(entry_id, pending, pending.deliveries + 1)
             else:

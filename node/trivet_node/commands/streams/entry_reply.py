@@ -22,15 +22,6 @@ def reply_range(reply: ReplyBuffer, stream: Stream, start: int, end: int, count:
     entries.append_to(reply)
 
 
-def add_entry(reply: "EntryReply", stream: Stream, entry_id: int) -> bool:
-    """Add the entry with this ID to the reply. Return False if it does not exist."""
-    walk = EntryCursor(stream, entry_id, entry_id, backwards=False)
-    if not walk.next():
-        return False
-    reply.add(walk.node)
-    return True
-
-
 @final
 class EntryReply:
     """An array of entries, whose length is known only at the end."""

@@ -53,8 +53,7 @@ def pfcount(server: Server, client: Client, arguments: list[bytes]) -> None:
     """PFCOUNT key [key ...]."""
     database = client.database
     if len(arguments) > 2:
-        registers, _ = _merge(database, arguments[1:])
-        _reply_estimate(client, hyperloglog.estimate(registers))
+        _reply_estimate(client, _merge(database, arguments[1:]).estimate())
         return
     key = arguments[1]
     database.preserve(key)
@@ -79,33 +78,29 @@ def _reply_estimate(client: Client, estimate: int) -> None:
 def pfmerge(server: Server, client: Client, arguments: list[bytes]) -> None:
     """PFMERGE destination [key ...]. The destination counts as one of the keys."""
     database = client.database
-    registers, any_dense = _merge(database, arguments[1:])
+    union = _merge(database, arguments[1:])
     key = arguments[1]
     sketch = _open_sketch(database, key, database.find(key))
     if sketch is None:
         sketch = hyperloglog.new_sketch()
         database.replace_quietly(key, sketch)
-    if any_dense:
+    if union.has_dense:
         hyperloglog.make_dense(sketch)
-    hyperloglog.raise_registers(sketch, registers, server.encoding_limits.hll_sparse_max_bytes)
+    hyperloglog.raise_registers(sketch, union.registers(), server.encoding_limits.hll_sparse_max_bytes)
     hyperloglog.invalidate_estimate(sketch)
     database.modified(key)
     notify(server, STRING, b"pfadd", key, database)
     client.reply.ok()
 
 
-def _merge(database: Database, keys: list[bytes]) -> tuple[bytes, bool]:
-    """Return the merged registers of all keys, and whether any of the HyperLogLogs is dense."""
-    registers = b""
-    any_dense = False
+def _merge(database: Database, keys: list[bytes]) -> hyperloglog.Union:
+    union = hyperloglog.Union()
     for key in keys:
         PROGRESS.report()
         sketch = _read_sketch(database.read(key))
-        if sketch is not None:
-            any_dense = any_dense or hyperloglog.is_dense(sketch)
-            own = _read_registers(sketch)
-            registers = hyperloglog.largest(registers, own) if registers else own
-    return registers or bytes(hyperloglog.REGISTERS), any_dense
+        if sketch is not None and not union.add(sketch):
+            raise CommandError(_CORRUPT)
+    return union
 
 
 def _read_registers(sketch: bytes | bytearray) -> bytes:

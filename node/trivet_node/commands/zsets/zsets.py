@@ -15,7 +15,7 @@ from trivet_node.server.state import Server
 from trivet_node.values import listpack
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.progress import PROGRESS
-from trivet_node.values.zsets import ADDED, UNCHANGED, UPDATED, SortedSet
+from trivet_node.values.zsets import ADDED, UNCHANGED, UPDATED, SortedSet, from_items
 from trivet_wire import errors
 from trivet_wire.replies import ReplyBuffer, format_double
 
@@ -31,6 +31,7 @@ _OPTIONS: Final[dict[bytes, int]] = {b"NX": _NX, b"XX": _XX, b"GT": _GT, b"LT": 
 _FIRST_LETTER: Final = 65
 # With more members, nearly every sorted set is large.
 _FEW_MEMBERS: Final = 1000
+_SORTED_MIN: Final = 32
 
 
 def zadd(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -127,11 +128,15 @@ def _add(server: Server, client: Client, arguments: list[bytes], start: i64, fla
         position += 2
     database = client.database
     found = find_zset(database, key)
-    zset = SortedSet(listpack.EMPTY) if found is None else found
     addition = Addition()
-    for number, score in enumerate(scores):
+    if found is None:
+        zset = _new_zset(arguments, start, scores, flags, server.encoding_limits)
+        addition.added = len(zset)
+    else:
+        zset = found
+    for number in range(addition.added, len(scores)):
         PROGRESS.step()
-        member = arguments[start + 2 * number + 1]
+        member, score = arguments[start + 2 * number + 1], scores[number]
         wanted = score if flags & (_CONDITIONS | _INCR) == 0 else _new_score(zset.score(member), score, flags)
         addition.add(zset, member, wanted, server.encoding_limits)
         if number == _FEW_MEMBERS:
@@ -150,6 +155,15 @@ def _add(server: Server, client: Client, arguments: list[bytes], start: i64, fla
     if changes != 0:
         database.modified(key, changes)
     notify(server, ZSET, b"zincr" if flags & _INCR != 0 else b"zadd", key, database)
+
+
+def _new_zset(arguments: list[bytes], start: i64, scores: list[float], flags: int, limits: EncodingLimits) -> SortedSet:
+    """Return a set with the first members if they are many, because sorting them is faster than inserting each."""
+    if len(scores) >= _SORTED_MIN and flags & _XX == 0:
+        members = arguments[start + 1 : start + 2 * _FEW_MEMBERS : 2]
+        if len(set(members)) == len(members):
+            return from_items(list(zip(members, scores, strict=False)), limits)
+    return SortedSet(listpack.EMPTY)
 
 
 def _new_score(current: float | None, score: float, flags: int) -> float | None:

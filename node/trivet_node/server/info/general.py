@@ -16,6 +16,9 @@ from trivet_wire.version import MULTIPLEXING_API
 _S_PER_DAY: Final = 86400
 # How many keys of a database are sampled to estimate the average time to live.
 _EXPIRY_SAMPLES: Final = 100
+_CPU_FIELDS: Final = [
+    f"used_cpu_{kind}{part}" for part in ("", "_children", "_main_thread") for kind in ("sys", "user")
+]
 
 
 def server_info(server: Server) -> Fields:
@@ -79,9 +82,7 @@ def clients_info(server: Server) -> Fields:
 def cpu_info(server: Server) -> Fields:
     """Return the CPU time of the process, its children and its main thread in seconds."""
     process = server.drivers.process.cpu_info()
-    parts = ("", "_children", "_main_thread")
-    names = [f"used_cpu_{kind}{part}" for part in parts for kind in ("sys", "user")]
-    return [(name, f"{process.get(name + '_us', 0) / US_PER_S:.6f}") for name in names]
+    return [(name, f"{process.get(name + '_us', 0) / US_PER_S:.6f}") for name in _CPU_FIELDS]
 
 
 def modules_info(server: Server) -> Fields:

@@ -98,8 +98,8 @@ def _other_fields(server: Server) -> Fields:
 
 def _command_us(server: Server) -> int:
     """Return the time of all commands. Transactions and scripts are left out, because their commands count."""
-    commands = server.commands_with_subcommands()
-    return sum([int(each.microseconds) for each in commands if each.name != "exec" and not each.is_scripting])
+    used = [each for each in server.commands_with_subcommands() if each.microseconds != 0]
+    return sum([int(each.microseconds) for each in used if each.name != "exec" and not each.is_scripting])
 
 
 def _stale_percentage(server: Server) -> float:

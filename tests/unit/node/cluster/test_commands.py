@@ -205,6 +205,18 @@ def test_shards_have_the_fields_of_redis(owner: TestClusterNode) -> None:
     assert [as_map(each)[b"health"] for each in first[b"nodes"]] == [b"fail", b"online"]
 
 
+def test_slots_and_shards_show_each_change_at_once(owner: TestClusterNode) -> None:
+    def ranges() -> tuple[list[Any], list[Any]]:
+        slots = [(first, last, primary[1]) for first, last, primary in owner.run("CLUSTER SLOTS")]
+        return slots, [as_map(shard)[b"slots"] for shard in owner.run("CLUSTER SHARDS")]
+
+    assert ranges() == ([(0, 8191, 7002), (8192, 16383, 6379)], [[0, 8191], [8192, 16383]])
+    owner.other.port = 7005
+    assert ranges()[0] == [(0, 8191, 7005), (8192, 16383, 6379)]
+    owner.assign_slots(range_of_slots(0, 5), 0)
+    assert ranges() == ([(0, 5, 6379), (6, 8191, 7005), (8192, 16383, 6379)], [[0, 5, 8192, 16383], [6, 8191]])
+
+
 def test_replicas_that_load_a_snapshot_are_hidden_from_clients(owner: TestClusterNode) -> None:
     replica = owner.add_node(REPLICA_ID, REPLICA, 7003)
     replica.primary_id = OTHER_ID

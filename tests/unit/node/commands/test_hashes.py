@@ -1,5 +1,7 @@
 """Hash commands: cases that the comparison with redis-server does not cover."""
 
+import pytest
+
 from tests.support.node import Connection, TestNode
 
 
@@ -35,6 +37,15 @@ def test_settings_decide_when_a_hash_becomes_a_table() -> None:
     node.run("DEL h")
     hash_of(node, 4)
     assert node.run("OBJECT ENCODING h") == b"hashtable"
+
+
+@pytest.mark.parametrize(("distinct", "encoding"), [(512, b"listpack"), (513, b"hashtable"), (700, b"hashtable")])
+def test_a_request_with_many_fields_counts_each_once(distinct: int, encoding: bytes) -> None:
+    node = TestNode()
+    words = [word for number in range(700) for word in (f"f{number % distinct}", number)]
+    assert node.call("HSET", "h", *words) == node.run("HLEN h") == distinct
+    assert node.run("OBJECT ENCODING h") == encoding
+    assert node.run("HGET h f0") == b"%d" % (distinct % 700)
 
 
 def events_of(listener: Connection) -> list[bytes]:

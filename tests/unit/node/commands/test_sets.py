@@ -105,6 +105,16 @@ def test_intsets_end_with_the_setting() -> None:
     assert node.run("OBJECT ENCODING s") == b"hashtable"
 
 
+@pytest.mark.parametrize("form", ["%d", "m%d"])
+@pytest.mark.parametrize("distinct", [1, 512, 513, 700])
+def test_a_request_with_many_members_counts_each_once(form: str, distinct: int) -> None:
+    node = TestNode()
+    members = [(form % (number % distinct)).encode() for number in range(700)]
+    assert node.call("SADD", "s", *members) == distinct
+    assert sorted(node.run("SMEMBERS s")) == sorted(set(members))
+    assert (node.run("OBJECT ENCODING s") == b"intset") == (form == "%d" and distinct <= 512)
+
+
 @pytest.mark.parametrize("members", [10, 2000])
 def test_drawn_members_stay(members: int) -> None:
     node = TestNode()

@@ -13,6 +13,17 @@ def large_and_small() -> list[TestNode]:
     return nodes
 
 
+@pytest.mark.parametrize("options", ["", "CH", "NX", "XX", "GT CH"])
+@pytest.mark.parametrize(("count", "distinct"), [(40, 40), (40, 39), (129, 129), (200, 128), (1100, 1050)])
+def test_many_members_at_once_make_the_same_set_as_one_at_a_time(options: str, count: int, distinct: int) -> None:
+    node = TestNode()
+    pairs = [(number * 7 % 19 / 2, f"m{number % distinct}") for number in range(count)]
+    changes = sum(node.call("ZADD", "single", *options.split(), *pair) for pair in pairs)
+    assert node.call("ZADD", "z", *options.split(), *(word for pair in pairs for word in pair)) == changes
+    for request in ("ZRANGE {} 0 -1 WITHSCORES", "ZSCORE {} m3", "OBJECT ENCODING {}"):
+        assert node.run(request.format("z")) == node.run(request.format("single"))
+
+
 @pytest.mark.parametrize("node", large_and_small(), ids=["listpack", "skiplist"])
 def test_ranges_of_both_forms(node: TestNode) -> None:
     node.call("ZADD", "z", *[word for number in range(300) for word in (number // 2, f"m{number:03}")])

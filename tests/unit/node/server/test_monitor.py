@@ -10,6 +10,7 @@ _TIME = f"{START_MS // 1000}.123456"
 def test_quoted_text_can_be_parsed_again() -> None:
     data = bytes(range(1, 256))
     assert split_words(quoted(data)) == [data]
+    assert quoted(b"\\x07\\\a'\\\\x08\b\x7f") == rb'"\\x07\\\a' + b"'" + rb'\\\\x08\b\x7f"'
     assert quoted(b'a"\\\n\r\t\a\b\0\xff ~') == rb'"a\"\\\n\r\t\a\b\x00\xff ~"'
 
 

@@ -15,8 +15,8 @@ def _bits(text: bytes | bytearray) -> list[int]:
 def _texts(seed: int) -> list[bytes | bytearray]:
     """Return strings of about the size of the blocks in which they are processed, mostly of equal bytes."""
     rng = random.Random(seed)
-    texts: list[bytes | bytearray] = [b"", b"\x00", b"\xff", bytes(40_000), bytearray(b"\xff" * 40_000)]
-    for length in (1, 7, 24, 50, 16_383, 16_384, 16_385, 33_000):
+    texts: list[bytes | bytearray] = [b"", b"\x00", b"\xff", bytes(140_000), bytearray(b"\xff" * 140_000)]
+    for length in (1, 7, 24, 50, 65_535, 65_536, 65_537, 132_000):
         texts.append(rng.randbytes(length))
         text = bytearray(rng.choice((b"\x00", b"\xff")) * length)
         text[rng.randrange(length)] = rng.randrange(256)

@@ -66,7 +66,17 @@ def test_encodings_hold_the_same_registers() -> None:
 def test_registers_are_merged_by_the_larger_one() -> None:
     rng = random.Random(2)
     one, other = (bytes(rng.randrange(64) for _ in range(hyperloglog.REGISTERS)) for _ in range(2))
-    assert hyperloglog.largest(one, other) == bytes(map(max, one, other))
+    sparse = _sketch([rng.randbytes(4) for _ in range(3000)], _NO_LIMIT)
+    union = hyperloglog.Union()
+    for registers in (one, other):
+        dense = hyperloglog.new_sketch()
+        hyperloglog.make_dense(dense)
+        hyperloglog.raise_registers(dense, registers, 0)
+        assert union.add(dense)
+    assert union.registers() == bytes(map(max, one, other))
+    assert union.estimate() == hyperloglog.estimate(union.registers())
+    assert union.add(sparse)
+    assert union.registers() == bytes(map(max, one, other, hyperloglog.read_registers(sparse)))
 
 
 def test_a_merge_gives_the_same_bytes_as_raising_one_register_after_the_other() -> None:

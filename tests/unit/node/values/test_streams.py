@@ -8,7 +8,7 @@ from tests.support.amount import scaled
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.stream_groups import Group, PendingCursor
 from trivet_node.values.stream_ids import LARGEST_ID, SMALLEST_ID, id_bytes, make_id
-from trivet_node.values.streams import EntryCursor, Stream, TrimOptions
+from trivet_node.values.streams import EntryCursor, EntryFinder, Stream, TrimOptions
 
 LIMITS = EncodingLimits()
 
@@ -73,12 +73,41 @@ def test_approximate_trimming_takes_whole_nodes_up_to_its_limit() -> None:
     assert (stream.length, stream.first_id, stream.node_count()) == (300, make_id(701, 0), 3)
 
 
+def test_one_finder_finds_entries_in_any_order() -> None:
+    rng = random.Random(1)
+    stream = Stream()
+    candidates = [make_id(milliseconds, sequence) for milliseconds in range(1, 900, 9) for sequence in range(5)]
+    for entry_id in sorted(rng.sample(candidates[5:], 350)):
+        add(stream, *divmod(entry_id, 2**64))
+    stream.delete(rng.sample(candidates, 100))
+    existing = set(ids(stream))
+    finder = EntryFinder(stream)
+    for entry_id in [*candidates, *candidates[::7], *reversed(candidates), *rng.choices(candidates, k=500)]:
+        for _ in range(rng.choice((1, 2))):
+            assert finder.find(entry_id) == (entry_id in existing)
+        if entry_id in existing:
+            assert make_id(finder.node.milliseconds, finder.node.sequence) == entry_id
+
+
+@pytest.mark.parametrize("deleted_ms", [5, 9])
+def test_an_entry_is_found_behind_a_deleted_one_whose_id_is_not_smaller(deleted_ms: int) -> None:
+    """XSETID lets a stream go back to IDs that it has deleted."""
+    stream = Stream()
+    add(stream, 1, 0)
+    add(stream, deleted_ms, 0)
+    stream.delete([make_id(deleted_ms, 0)])
+    stream.last_id = make_id(2, 0)
+    for milliseconds in (4, 5):
+        add(stream, milliseconds, 0)
+    assert [stream.has(make_id(milliseconds, 0)) for milliseconds in (3, 4, 5, 9)] == [False, True, True, False]
+
+
 @pytest.mark.long
 def test_a_range_in_the_middle_reads_one_node() -> None:
     stream = filled(100_000)
     walk = EntryCursor(stream, make_id(54_321, 0), LARGEST_ID, backwards=False)
     assert walk.next()
-    assert (walk.entry_id(), walk.node_id) == (make_id(54_321, 0), make_id(54_301, 0))
+    assert (walk.entry_id(), walk._nodes.key) == (make_id(54_321, 0), make_id(54_301, 0))
     assert stream.node_count() == 1_000
 
 
