@@ -31,7 +31,7 @@ class Bookmarks:
         self.text: bytes = b""
 
     def ask(self) -> Batch:
-        return batch_of(OWN_BOOKMARKS, [b"RECEIPTS", b"BOOKMARKS"])
+        return batch_of(OWN_BOOKMARKS, [b"RECEIPTS", b"BOOKMARKS", b"DELAYS"])
 
     def take_answer(self, reply: bytes, address: bytes) -> None:
         """Note the reply to ask(). A server without bookmarks is only known by its `address`."""

@@ -30,6 +30,9 @@ def break_link(tunnel: TunnelState) -> None:
     if link.session == ATTACHED:
         tunnel.session.detach(sum([batch.count - batch.answered for batch in link.in_flight]))
         link.session = UNATTACHED
+    # A node that does not serve closes the link at each read, and a read fails after a few breaks.
+    # So the next link asks for a session, which it gets only from a node that serves.
+    tunnel.session.first_reads_left = 0
     obstacle = _obstacle(tunnel)
     if tunnel.has_request_in_flight():
         tunnel.in_doubt, link.in_flight = link.in_flight, deque()

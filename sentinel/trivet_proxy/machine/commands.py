@@ -47,8 +47,7 @@ OWN_WATCH: Final = 32
 OWN_WATCH_SINCE: Final = 33
 OWN_MULTI: Final = 34
 OWN_REPLAY: Final = 35
-OWN_DELAYS: Final = 36
-OWN_PING: Final = 37
+OWN_PING: Final = 36
 
 
 def _names(text: str) -> list[bytes]:
@@ -96,6 +95,11 @@ _CONTAINERS: Final = frozenset([name.partition(b"|")[0] for name in _KINDS if b"
 # Without receipts, only these plain commands are repeated. A command that is not known here counts as a write.
 READS: Final[frozenset[bytes]] = frozenset(
     _names("command echo info lastsave ping pubsub role time") + [name.encode() for name in command_facts.READS]
+)
+# The reads that may precede a client's session. Only for a session does a node replicate a script, or announce that the
+# reply to a blocked request is late. PING is missing so that it shows whether the primary serves.
+FIRST_READS: Final[frozenset[bytes]] = frozenset(
+    [name.encode() for name in command_facts.READS if name not in ("eval_ro", "evalsha_ro", "xread")]
 )
 EVALS: Final = frozenset(_names("eval eval_ro"))
 

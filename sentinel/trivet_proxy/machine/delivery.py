@@ -71,6 +71,8 @@ def _take_bookmark(tunnel: TunnelState, batch: Batch | None, frame: bytes) -> No
 
 def _take_plain(tunnel: TunnelState, batch: Batch, frames: bytes, count: i64) -> None:
     tunnel.reply(batch, frames)
+    if frames[0] != ERROR:
+        tunnel.state.is_admitted = True
     if batch.arguments:
         tunnel.proxy.scripts.note_eval(tunnel.state.user, batch.arguments[1], frames, tunnel.bookmarks.are_sent)
     transaction = tunnel.transaction

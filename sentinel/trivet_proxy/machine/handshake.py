@@ -9,7 +9,7 @@ past RESUBSCRIBE, and a login repeats the steps that depend on the user.
     RESUBSCRIBE       Subscribe again, and give the client the messages that it has missed. This precedes the session,
                       which waits while writes are paused, and whose receipts may be younger than those messages.
     the session       Resume it and settle the requests in doubt, or open one. This precedes REPLAY: if a receipt shows
-                      that EXEC has run, there is no transaction left to replay.
+                      that EXEC has run, there is no transaction left to replay. A client's first reads need no session.
     WAIT_FOR_OTHERS   Load the user's scripts, and give the subscribers of this proxy a moment to return. Otherwise a
                       held EVALSHA would get NOSCRIPT, and a held PUBLISH would count no receivers.
     REPLAY            Continue the watch, and queue the requests of an open transaction again. This is late because the
@@ -176,17 +176,33 @@ def _resubscribe(tunnel: TunnelState, link: Link) -> bool:
 
 def _attach_session(tunnel: TunnelState, link: Link) -> bool:
     """Attaching is a write, so CLIENT PAUSE WRITE delays it. Redis would serve a GET meanwhile, so reads go without."""
-    if link.session in (ATTACHED, DECLINED):
+    if link.session in (ATTACHED, DECLINED) or _take_first_reads(tunnel):
         return True
     may_defer = tunnel.bookmarks.are_sent and _needs_no_receipt(tunnel)
     if may_defer and link.session == DEFERRED:
         return True
     link.session = UNATTACHED
-    if tunnel.bookmarks.are_sent:
-        # This is a request of its own, because 0.6 refuses the option.
-        tunnel.send_own(batch_of(commands.OWN_DELAYS, [b"RECEIPTS", b"BOOKMARKS", b"DELAYS"]))
     tunnel.send_own(tunnel.session.attachment(may_defer))
     return False
+
+
+def _take_first_reads(tunnel: TunnelState) -> bool:
+    """Return whether the next request is one of the reads that may precede the client's session, and count it.
+
+    To open and to close a session are two writes, which each member fsyncs. Many clients connect only for a few reads,
+    and those can be repeated without receipts. But each is parsed here, and the next request waits for its reply. So a
+    client that stays, or sends a pipeline, gets its session after all.
+    """
+    # Of a server without bookmarks, only the refusal of a session reveals whether it is a replica.
+    if not tunnel.bookmarks.are_sent or len(tunnel.unsent) != 1 or tunnel.transaction.is_open:
+        return False
+    batch, session = tunnel.unsent[0], tunnel.session
+    if batch.kind != commands.PLAIN or batch.count != 1 or tunnel.state.caching is not None:
+        return False
+    if session.first_reads_left == 0 or not commands.FIRST_READS.issuperset(batch.names()):
+        return False
+    session.first_reads_left -= 1
+    return True
 
 
 def _needs_no_receipt(tunnel: TunnelState) -> bool:
@@ -272,7 +288,7 @@ def _end_hold(tunnel: TunnelState) -> None:
 
 def _decide_readiness(tunnel: TunnelState, link: Link, uses_data: bool) -> None:
     """Decide whether later requests skip the handshake. They do not if they could get a session that this one lacks."""
-    link.is_ready = uses_data and tunnel.state.is_admitted and link.session != DEFERRED
+    link.is_ready = uses_data and tunnel.state.is_admitted and link.session in (ATTACHED, DECLINED)
     if link.session == DEFERRED and tunnel.unsent:
         # The pause may have ended before the next request.
         link.session = UNATTACHED

@@ -9,6 +9,7 @@ from trivet_proxy.machine.replies import ReplyScanner, text_of
 from trivet_proxy.machine.requests import Batch, batch_of
 
 _ACK: Final = b"*3\r\n$8\r\nRECEIPTS\r\n$3\r\nACK\r\n$%d\r\n%b\r\n"
+FIRST_READS_MAX: Final = 100
 
 
 @final
@@ -19,6 +20,8 @@ class Session:
         self.id: bytes = b""
         self.received: i64 = 0
         self.acknowledged: i64 = 0
+        # How many more reads may precede the session. There are none after a session or a break.
+        self.first_reads_left: i64 = FIRST_READS_MAX
         # The number of the last request before the break.
         self._sent: i64 = 0
 
@@ -32,7 +35,7 @@ class Session:
 
     def opened(self, reply: bytes) -> None:
         self.id = text_of(reply) or b""
-        self._sent = 0
+        self._sent = self.first_reads_left = 0
         self.attach()
 
     def acknowledge(self) -> bytes:

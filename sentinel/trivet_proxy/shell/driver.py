@@ -1,16 +1,16 @@
 """The tasks of a proxy: one runs the reactor, two its timers, one watches each sentinel, and some make links."""
 
-import contextlib
 import socket
 from collections.abc import Awaitable, Callable, Sequence
 from importlib.metadata import version
 from typing import Final
 
 from trivet_proxy.config.settings import Config, ConfigError, load
+from trivet_proxy.machine.link import Link
 from trivet_proxy.machine.notifications import CHECK_MS
 from trivet_proxy.machine.primary import PrimaryChoice
 from trivet_proxy.machine.proxy import Proxy
-from trivet_proxy.shell.reactor import Reactor
+from trivet_proxy.shell.reactor import Pair, Reactor
 from trivet_proxy.shell.sentinels import SentinelWatcher
 from trivet_wire.failures import unwrap_group
 from trivet_wire.host.host import Host
@@ -147,19 +147,17 @@ class ProxyDriver:
 
     def _wake(self) -> None:
         self._needs_ticks.set()
-        for _ in range(min(len(self._reactor.wanted), self._connectors_max - self._connectors)):
-            self._connectors += 1
-            self._reactor.lingers = False
-            self._nursery.start_soon(self._make_links)
-
-    async def _make_links(self) -> None:
-        reactor = self._reactor
-        while reactor.wanted:
-            pair, link = reactor.wanted.take()
+        while self._reactor.wanted and self._connectors < self._connectors_max:
+            pair, link = self._reactor.wanted.take()
             if link is pair.link:
-                reactor.add_link(pair, link, await self._connect())
+                self._connectors += 1
+                self._nursery.start_soon(self._make_link, pair, link)
+        self._reactor.lingers = self._connectors == 0
+
+    async def _make_link(self, pair: Pair, link: Link) -> None:
+        self._reactor.add_link(pair, link, await self._connect())
         self._connectors -= 1
-        reactor.lingers = self._connectors == 0
+        self._wake()
 
     async def _connect(self) -> socket.socket | None:
         """Return a connection to the primary, or None if that fails or the sentinels name another meanwhile."""
@@ -168,12 +166,13 @@ class ProxyDriver:
         sock, problem = None, "no answer in time"
         scope = self._host.cancel_scope(_CONNECT_TIMEOUT_S)
         self._connecting.append(scope)
-        with scope, contextlib.ExitStack() as stack:
-            stack.callback(self._connecting.remove, scope)
-            try:
+        try:
+            with scope:
                 sock = await self._host.connect(primary.host, primary.port, self._tls())
-            except OSError as error:
-                problem = str(error)
+        except OSError as error:
+            problem = str(error)
+        finally:
+            self._connecting.remove(scope)
         if primary == self.proxy.primary:
             if sock is None and not self._is_unreachable:
                 self._host.log("warning", f"Cannot connect to the primary {primary}, holding requests: {problem}")

@@ -47,8 +47,13 @@ class Peer:
 
     def send(self, chunks: list[bytes]) -> bool:
         """Send earlier output and `chunks`, as far as possible, and clear the list. Return False after an error."""
+        # To copy a large value costs more than a second system call.
+        large = chunks.pop() if len(chunks) > 1 and len(chunks[-1]) > _SEND_BYTES else None
         data = chunks[0] if len(chunks) == 1 else b"".join(chunks)
         chunks.clear()
+        return self._send(data) and (large is None or self._send(large))
+
+    def _send(self, data: bytes) -> bool:
         size: i64 = len(data)
         try:
             if self.unsent_bytes == 0 and size <= _SEND_BYTES:

@@ -26,6 +26,7 @@ from trivet_proxy.shell.peer import Peer
 from trivet_proxy.shell.wanted import WantedLinks, line_of
 from trivet_wire import errors
 from trivet_wire.addresses import Address, is_loopback
+from trivet_wire.host.acceptor import Acceptor
 from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import BROKEN, READABLE, set_keepalive, set_reset_on_close
 from trivet_wire.host.tls import HandshakeError
@@ -74,19 +75,18 @@ class Reactor:
         self._config: Config = config
         self._wake: Callable[[], None] = wake
         self._subscriber_max_bytes: i64 = config.subscriber_buffer_limit
-        self._listeners: dict[int, socket.socket] = {}
+        self._listeners: dict[int, Acceptor] = {}
         self._by_fd: dict[int, Pair] = {}
         self._by_id: dict[int, Pair] = {}
         self._ticked_at_ms: int = proxy.now_ms
 
     def listen(self, sock: socket.socket) -> None:
-        sock.setblocking(False)
-        self._listeners[sock.fileno()] = sock
+        self._listeners[sock.fileno()] = Acceptor(sock)
         self.poller.register(sock.fileno(), READABLE)
 
     def close_all(self) -> None:
-        for listener in self._listeners.values():
-            listener.close()
+        for acceptor in self._listeners.values():
+            acceptor.listener.close()
         for pair in list(self._by_id.values()):
             pair.tunnel.end()
             pair.client.send(pair.tunnel.to_client)
@@ -141,9 +141,9 @@ class Reactor:
     def drain(self) -> None:
         """Accept no more clients, and let the tunnels end."""
         self._set_time()
-        for fd, listener in self._listeners.items():
+        for fd, acceptor in self._listeners.items():
             self.poller.unregister(fd)
-            listener.close()
+            acceptor.listener.close()
         self._listeners.clear()
         for pair in list(self._by_id.values()):
             pair.tunnel.shut_down()
@@ -311,17 +311,18 @@ class Reactor:
         client.fd = -1
 
     def _accept(self, fd: int) -> None:
-        listener = self._listeners.get(fd)
-        if listener is None:
+        acceptor = self._listeners.get(fd)
+        if acceptor is None:
             return
         for _ in range(_ACCEPTS_PER_BURST):
             try:
-                sock, address = listener.accept()
-            except BlockingIOError:
-                return
+                accepted: tuple[socket.socket, Any] | None = acceptor.accept(self._config.tcp_keepalive)
             except OSError as failure:
                 self._host.log("warning", f"Accepting client connection: {failure.strerror}")
                 return
+            if accepted is None:
+                return
+            sock, address = accepted
             try:
                 self._add_client(sock, Address(address[0], address[1]))
             except OSError:
@@ -330,13 +331,10 @@ class Reactor:
     def _add_client(self, sock: socket.socket, address: Address) -> None:
         """Raises OSError."""
         config = self._config
-        sock.setblocking(False)
         if len(self._by_id) >= config.maxclients:
             sock.send(error(errors.TOO_MANY_CLIENTS))
             sock.close()
             return
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        set_keepalive(sock, config.tcp_keepalive)
         tunnel = Tunnel(self._proxy, str(address), config.protected_mode and not is_loopback(address.host))
         pair = Pair(tunnel, Peer(sock, self.poller))
         self._by_fd[pair.client.fd] = self._by_id[tunnel.id] = pair

@@ -13,7 +13,7 @@ from trivet_wire.failures import unwrap_group
 from trivet_wire.host.sockets import ListenError
 from trivet_wire.host.tls import TlsError, log_failed_start, plain_port
 from trivet_wire.host.tls_sessions import resuming_context
-from trivet_wire.process import log
+from trivet_wire.process import linux, log
 from trivet_wire.process.background import detach, ignore_signals, open_standard_streams
 from trivet_wire.process.host import SystemHost
 from trivet_wire.process.pid_file import pid_file
@@ -33,6 +33,7 @@ _VERSION: Final = f"Trivet proxy v={VERSION} {build_text()}"
 _INFORMATION: Final = {"-h": _HELP, "--help": _HELP, "-v": _VERSION, "--version": _VERSION}
 # For the log, the listeners and the pollers. Each sentinel takes two more, and so does each client.
 _RESERVED_FILES: Final = 32
+_TRIM_EVERY_S: Final = 5
 
 
 def main(argv: list[str]) -> int:
@@ -70,13 +71,21 @@ def _run_process(config: Config) -> int:
     log.log("notice", f"Running mode=proxy, port={config.port or config.tls_port}, pid={host.pid}.")
     # The modules stay for ever, so the garbage collector need not visit them.
     gc.freeze()
+    linux.keep_free_memory()
     try:
         with pid_file(config.pidfile), unwrap_group(ConfigError):
-            trio.run(serve_until_signal, host, driver, sockets, tls, supervisor)
+            trio.run(serve_until_signal, host, driver, sockets, tls, supervisor, _return_free_memory)
     except ConfigError as error:
         log.log("warning", f"The proxy ends: {error}")
         return 1
     return 0
+
+
+async def _return_free_memory() -> None:
+    """Return the memory of freed buffers to the system. Steady traffic pays its page faults once in each period."""
+    while True:
+        await trio.sleep(_TRIM_EVERY_S)
+        linux.trim_heap()
 
 
 def _allow_open_files(config: Config) -> None:

@@ -1,9 +1,11 @@
 """The limits of `trivet proxy` on real sockets: time, buffers, back-pressure, and clients that leave."""
 
 import contextlib
+import mmap
 import select
 import signal
 import socket
+from pathlib import Path
 
 import psutil
 import pytest
@@ -12,6 +14,7 @@ import redis
 from tests.support.processes import free_port, start_trivet_node, wait_until
 from tests.support.proxies import start_proxy, start_sentinel_of
 from tests.support.tunnels import encoded
+from trivet_wire.process import linux
 from trivet_wire.reply_parsing import info_fields
 
 pytestmark = pytest.mark.long
@@ -118,6 +121,20 @@ def test_a_slow_reader_gets_a_new_link(servers):
         assert all(next(line.replies) == value for _ in range(20))
 
 
+def test_a_slow_reader_without_a_session_gets_each_reply_once_after_a_break(servers):
+    node, proxy = servers
+    value = bytes(2 * MB - 100)
+    node.call("SET", "value", value)
+    with proxy.connect() as line:
+        (link_id,) = line.send("CLIENT ID")
+        line.write("GET value")
+        assert select.select([line.sock], [], [], 10)[0]
+        assert node.call("CLIENT", "KILL", "ID", str(link_id)) == 1
+        line.write("INCR after-reads")
+        assert next(line.replies) == value
+        assert next(line.replies) == 1
+
+
 def test_the_writes_of_a_slow_reader_run(servers):
     """Its replies are late because the proxy does not fetch them, so the primary must not count as silent."""
     node, proxy = servers
@@ -181,6 +198,25 @@ def test_a_fast_writer_waits_for_a_slow_primary(servers):
         count = sent // len(request)
         assert sent < 40 * MB
         assert [next(line.replies) for _ in range(count)] == [2**14 * (n + 1) for n in range(count)]
+
+
+@pytest.mark.skipif(not linux.HAS_GLIBC, reason="only the malloc() of glibc is tuned")
+def test_large_values_reuse_memory_which_then_returns_to_the_system(unused_servers):
+    proxy, value = unused_servers[1], bytes(10 * MB)
+    process = psutil.Process(proxy.pid)
+    before_bytes = process.memory_info().rss
+
+    def page_faults():
+        return int(Path(f"/proc/{proxy.pid}/stat").read_text().rpartition(")")[2].split()[7])
+
+    with proxy.client() as client:
+        counts = []
+        for _ in range(10):
+            before = page_faults()
+            client.set("large", value)
+            counts.append(page_faults() - before)
+        assert sorted(counts)[4] < len(value) / mmap.PAGESIZE / 10
+        wait_until(lambda: process.memory_info().rss < before_bytes + 5 * MB, 30, "the memory has returned")
 
 
 def test_a_slow_subscriber_is_closed(servers):

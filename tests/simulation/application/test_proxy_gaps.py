@@ -92,3 +92,16 @@ def test_keyspace_events_outlast_the_proxy_and_the_primary(source):
             servers.failover()
             client.set("key", 1)
             assert events.get_message(timeout=5)["data"] == b"key"
+
+
+def test_a_short_lived_reader_reaches_no_file_and_its_later_write_runs_once():
+    with proxied() as servers, redis.Redis(port=servers.primary.port) as direct:
+        time.sleep(1)
+        size = direct.info("persistence")["aof_current_size"]
+        with redis.Redis.from_url(servers.proxy_url) as reader:
+            assert reader.get("n") is None
+        with redis.Redis.from_url(servers.proxy_url) as client:
+            assert client.get("n") is None
+            assert direct.info("persistence")["aof_current_size"] == size
+            with servers.primary_paused():
+                assert (client.get("n"), client.incr("n")) == (None, 1)

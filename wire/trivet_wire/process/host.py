@@ -4,6 +4,7 @@ import math
 import os
 import socket
 import ssl
+import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager
@@ -63,7 +64,8 @@ class SystemHost(Host):
     monotonic_s = staticmethod(time.monotonic)
 
     def block(self, seconds: float) -> None:
-        time.sleep(seconds)
+        # time.sleep() fails under libfaketime 0.9.10, with which drills move a server's clock.
+        threading.Event().wait(seconds)
 
     async def sleep(self, seconds: float) -> None:
         await trio.sleep(seconds)

@@ -20,6 +20,7 @@ Each child process of a node imports this module, so large modules are imported 
 import contextlib
 import ctypes
 import errno
+import functools
 import mmap
 import os
 import re
@@ -61,6 +62,9 @@ CONTAINER_PROC: Final = "/proc"
 
 _SYNC_FILE_RANGE_WRITE: Final = 2
 HAS_GLIBC: Final = not IS_PORTABLE and hasattr(_QUICK_LIBC, "malloc_trim")
+_M_TRIM_THRESHOLD: Final = -1
+_M_MMAP_THRESHOLD: Final = -3
+_MMAP_THRESHOLD_MAX: Final = 32 * 1024 * 1024
 
 _SO_ATTACH_FILTER: Final = 26
 # Classic BPF for a TCP segment. Each instruction has its code, its jumps if true and if false, and a constant.
@@ -86,7 +90,9 @@ _FLOCK: Final = "hhqqi0q"
 # The `si_code` of a signal that no process has sent.
 _SI_KERNEL: Final = 0x80
 _KIB: Final = 1024
-_MEMORY_SIZES: Final = re.compile(rb"^(VmHWM|VmRSS|RssAnon):\s+(\d+) kB$", re.MULTILINE)
+# The sizes come after the groups of the user, who can have thousands.
+_STATUS_MAX_BYTES: Final = 1 << 16
+_MEMORY_SIZES: Final = re.compile(rb"\n(VmHWM|VmRSS|RssAnon):\s+(\d+) kB")
 
 
 def _require_linux() -> None:
@@ -195,9 +201,14 @@ def memory_sizes() -> tuple[int, int, int]:
         resident = private_bytes(os.getpid())
         peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else _KIB)
         return resident, resident, max(resident, peak)
-    with open("/proc/self/status", "rb", buffering=0) as status:
-        sizes = {name: int(size) * _KIB for name, size in _MEMORY_SIZES.findall(status.read())}
-    return sizes.get(b"RssAnon", 0), sizes.get(b"VmRSS", 0), sizes.get(b"VmHWM", 0)
+    sizes = dict(_MEMORY_SIZES.findall(os.pread(_own_status(os.getpid()), _STATUS_MAX_BYTES, 0)))
+    return int(sizes.get(b"RssAnon", 0)) * _KIB, int(sizes.get(b"VmRSS", 0)) * _KIB, int(sizes.get(b"VmHWM", 0)) * _KIB
+
+
+@functools.cache
+def _own_status(pid: int) -> int:
+    """Return a descriptor that stays open, so that it also works at the limit of open files. A fork gets its own."""
+    return os.open("/proc/self/status", os.O_RDONLY)
 
 
 def peak_resident_bytes(pid: int) -> int:
@@ -234,6 +245,17 @@ def release_pages(begin: int, end: int) -> None:
         first = -(-begin // mmap.PAGESIZE) * mmap.PAGESIZE
         length = end // mmap.PAGESIZE * mmap.PAGESIZE - first
         _QUICK_LIBC.madvise(ctypes.c_void_p(first), ctypes.c_size_t(length), mmap.MADV_DONTNEED)
+
+
+def keep_free_memory() -> None:
+    """Let malloc() keep its free memory until trim_heap(), except for huge blocks.
+
+    Otherwise it returns large buffers to the system when they are freed, and the next ones cost a page fault for each
+    4 KB. That takes several times as long as to copy the bytes.
+    """
+    if HAS_GLIBC:
+        _QUICK_LIBC.mallopt(_M_MMAP_THRESHOLD, _MMAP_THRESHOLD_MAX)
+        _QUICK_LIBC.mallopt(_M_TRIM_THRESHOLD, -1)
 
 
 def trim_heap() -> None:

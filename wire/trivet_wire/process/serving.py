@@ -13,9 +13,11 @@ from trivet_wire.host.tls_contexts import MakeContext, TlsContexts
 from trivet_wire.process import log
 from trivet_wire.process.supervision import notify_systemd
 
+Task = Callable[[], Awaitable[None]]
+
 
 class Driver(Protocol):
-    async def run(self, sockets: list[socket.socket], /, *tasks: Callable[[], Awaitable[None]]) -> None:
+    async def run(self, sockets: list[socket.socket], /, *tasks: Task) -> None:
         """Serve clients of the listening `sockets` and run `tasks`, until stop()."""
 
     def stop(self) -> None: ...
@@ -29,9 +31,9 @@ def load_tls(settings: TlsSettings, port: int, for_links: MakeContext | None) ->
 
 
 async def serve_until_signal(
-    host: Host, driver: Driver, sockets: list[socket.socket], tls: TlsContexts, supervisor: str
+    host: Host, driver: Driver, sockets: list[socket.socket], tls: TlsContexts, supervisor: str, *tasks: Task
 ) -> None:
-    """Run the driver, and stop it at each SIGTERM or SIGINT. `supervisor` comes from supervisor_of()."""
+    """Run the driver and `tasks`, and stop it at each SIGTERM or SIGINT. `supervisor` comes from supervisor_of()."""
 
     async def follow_renewals() -> None:
         while tls.is_on:
@@ -47,4 +49,4 @@ async def serve_until_signal(
                 log.log("warning", f"Received {signal.Signals(number).name}, shutting down")
                 driver.stop()
 
-        await driver.run(sockets, stop_on_signal, follow_renewals)
+        await driver.run(sockets, stop_on_signal, follow_renewals, *tasks)
