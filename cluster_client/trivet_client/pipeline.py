@@ -17,6 +17,7 @@ from trivet_client.dispatcher import Dispatcher
 from trivet_client.errors import WatchError, server_error
 from trivet_client.porting import advise, as_in_redis_py
 from trivet_client.promise import Promise
+from trivet_client.replies import outcome_as_text
 from trivet_client.scan_marks import with_mark, without_mark
 from trivet_client.scripts import Script
 from trivet_wire.reply_reader import ErrorReply, Reply
@@ -145,7 +146,7 @@ class Pipeline(QueuedCommands[V]):
     def _run(self, convert: Callable[[Reply], T], *arguments: Argument) -> Promise[T]:
         call = self._make_call(arguments)
         if self._decode is not unchanged and not call.is_binary:
-            convert = self._decode if convert is unchanged else partial(_decode_and_convert, self._decode, convert)
+            call.wants_text, convert = True, partial(_decode_and_convert, convert)
         promise = Promise(call, convert)
         self._promises.append(promise)
         return promise
@@ -154,6 +155,8 @@ class Pipeline(QueuedCommands[V]):
         self, convert: Callable[[Reply], T], command: tuple[Argument, ...], cursor: Argument, *options: Argument
     ) -> Promise[T]:
         promise = self._run(convert, *command, without_mark(cursor), *options)
+        # with_mark() works on bytes.
+        promise.call.wants_text = False
         self._scans.append((promise.call, cursor))
         return promise
 
@@ -167,8 +170,8 @@ advise(
 )
 
 
-def _decode_and_convert(decode: Callable[[Reply], Reply], convert: Callable[[Reply], T], reply: Reply) -> T:
-    return convert(decode(reply))
+def _decode_and_convert(convert: Callable[[Reply], T], reply: Reply) -> T:
+    return convert(outcome_as_text(reply))
 
 
 def _unpack(transaction: TransactionCall) -> Exception | None:

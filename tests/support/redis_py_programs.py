@@ -91,6 +91,7 @@ SCRIPTS = [
     "return redis.call('GET', KEYS[1])",
     "return {redis.call('APPEND', KEYS[1], ARGV[1]), ARGV[1]}",
     "return redis.error_reply('CUSTOM failure')",
+    "return {1, {ARGV[1], {redis.error_reply('CUSTOM failure')}}}",
 ]
 
 

@@ -18,7 +18,7 @@ def as_record(reply: Reply) -> dict[str, Any]:
 def as_pairs(reply: Reply) -> list[tuple[Any, Any]]:
     """Return the pairs of a list of pairs, or of a flat list."""
     if reply and isinstance(reply[0], list):
-        return [(first, second) for first, second in reply]
+        return list(map(tuple, reply))
     return list(zip(reply[::2], reply[1::2], strict=True))
 
 

@@ -534,7 +534,9 @@ def _scores(reply: Reply) -> list[float | None]:
 
 
 def _scored(reply: Reply) -> Scored[Any]:
-    return [(member, float(score)) for member, score in as_pairs(reply)]
+    pairs = as_pairs(reply)
+    # RESP2 has the scores as strings.
+    return pairs if not pairs or type(pairs[0][1]) is float else [(member, float(score)) for member, score in pairs]
 
 
 def _popped_member(reply: Reply) -> tuple[Any, Any, float] | None:

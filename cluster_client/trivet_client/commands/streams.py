@@ -21,7 +21,6 @@ from trivet_client.commands.base import (
 from trivet_client.commands.conversions import as_record
 from trivet_client.commands.times import Duration, milliseconds_option
 from trivet_client.results import StreamEntry, StreamInfo
-from trivet_wire.reply_parsing import as_dict
 
 Entries = list[StreamEntry[V]]
 RefPolicy = Literal["KEEPREF", "DELREF", "ACKED"]
@@ -172,7 +171,9 @@ def read_arguments(
 
 
 def as_entries(reply: Reply) -> Entries[Any]:
-    return [_entry(each) for each in reply or ()]
+    # The constructor and as_dict() would be two calls in Python for each entry, and double the time.
+    new = tuple.__new__
+    return [new(StreamEntry, (each[0], dict(zip(words := iter(each[1] or ()), words)))) for each in reply or ()]  # noqa: B905
 
 
 def entries_by_stream(reply: Reply) -> dict[Any, Entries[Any]]:
@@ -189,7 +190,7 @@ def _trimming(maxlen: int | None, minid: Value | None, approximate: bool, limit:
 
 
 def _entry(reply: Reply) -> StreamEntry[Any]:
-    return StreamEntry(reply[0], as_dict(reply[1] or ()))
+    return as_entries([reply])[0]
 
 
 def _info(reply: Reply) -> StreamInfo[Any]:

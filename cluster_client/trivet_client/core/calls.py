@@ -4,6 +4,7 @@ import enum
 import hashlib
 import math
 from collections.abc import Sequence
+from functools import lru_cache
 from itertools import pairwise
 from typing import Any, Final
 
@@ -74,6 +75,8 @@ class Call:
     reply_count = 1
     # The reply stays bytes with decode_responses.
     is_binary = False
+    # The link may decode the reply. So the caller must pass the outcome to outcome_as_text().
+    wants_text = False
     # For how long the server may rightly delay the reply.
     block_s = 0.0
     wait: Wait | None = None
@@ -334,6 +337,8 @@ class CallMaker:
             self._scripts.clear()
 
 
+# A recipe registers its scripts, and an application may make a recipe for each request.
+@lru_cache(maxsize=64)
 def script_sha(source: bytes) -> bytes:
     return hashlib.sha1(source, usedforsecurity=False).hexdigest().encode()
 

@@ -165,6 +165,8 @@ class Flight:
             self.deadline.expect_block(block_s)
             self._ask_for_bookmarks(link, calls)
         exchange = kind(b"".join(requests), count, self._part_ended, block_s)
+        if calls[0].wants_text and link.intercept is None:
+            exchange.wants_text = all(call.wants_text for call in calls)
         if type(exchange) is ConfirmedExchange and (confirmation := calls[0].confirmation) is not None:
             exchange.confirmation = confirmation
             self.deadline.expect_block(confirmation.timeout_ms / MS_PER_S)

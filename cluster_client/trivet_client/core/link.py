@@ -21,6 +21,7 @@ from trivet_client.arguments import pack_command
 from trivet_client.core.deadline import Stalls
 from trivet_client.events import Event
 from trivet_client.options import Credentials, Options
+from trivet_client.replies import Undecodable, as_text
 from trivet_wire.addresses import Address
 from trivet_wire.bookmarks import BOOKMARK, BUSY, IDS
 from trivet_wire.errors import OUTCOME_UNKNOWN
@@ -37,7 +38,7 @@ CLOSE_SESSION: Final = pack_command(("RECEIPTS", "CLOSE"))
 # The usual resolver waits five seconds for a name server, and tries twice.
 LONGEST_LOOKUP_S: Final = 15.0
 _WRITE_BYTES: Final = 1 << 20
-_BUSY_NOTICE: Final = [BOOKMARK, BUSY, b""]
+_BUSY_NOTICES: Final = ([BOOKMARK, BUSY, b""], as_text([BOOKMARK, BUSY, b""]))
 
 OnCredentials = Callable[[Credentials | Exception], None]
 OnLink = Callable[["Link"], None]
@@ -113,7 +114,7 @@ class Host(Protocol):
 class Exchange:
     """Encoded requests that get `count` replies. The server may rightly delay them for `block_s` seconds."""
 
-    __slots__ = ("block_s", "count", "data", "failure", "is_read", "is_sent", "on_end", "replies")
+    __slots__ = ("block_s", "count", "data", "failure", "is_read", "is_sent", "on_end", "replies", "wants_text")
 
     def __init__(self, data: bytes, count: int, on_end: Callable[[Any], None] | None, block_s: float = 0.0) -> None:
         self.data = data
@@ -121,6 +122,8 @@ class Exchange:
         self.on_end = on_end
         self.block_s = block_s
         self.replies: list[Reply] = []
+        # The link decodes the replies. That would include pushes, so it is only for a link without `intercept`.
+        self.wants_text = False
         self.is_sent = False
         # The owner has begun to use the replies.
         self.is_read = False
@@ -228,6 +231,26 @@ class _Window:
         return b"".join(parts)
 
 
+class _Reader:
+    """Parses the bytes of a link, and decodes the replies whose exchange wants text."""
+
+    def __init__(self) -> None:
+        self._parser = reply_reader()
+        self._decodes = False
+        self.feed = self._parser.feed
+
+    def next_reply(self, wants_text: bool) -> Reply:
+        # A switch costs a tenth of a call, so an idle link keeps its encoding.
+        if wants_text is not self._decodes and self._parser.has_data():
+            self._decodes = wants_text
+            self._parser.set_encoding("utf-8" if wants_text else None)
+        try:
+            return self._parser.gets()
+        except UnicodeDecodeError as error:
+            # hiredis raises this only after the whole reply, so the next one is intact.
+            return Undecodable(error)
+
+
 class Link:
     """A connection from before it opens until it closes. It never reconnects. Only this module writes its fields."""
 
@@ -269,7 +292,7 @@ class Link:
         self._host = host
         self._round_trip = trip
         self._log_in = log_in
-        self._reader = reply_reader()
+        self._reader = _Reader()
         self._on_close: list[OnLink] = []
         self._greetings: OrderedDict[Exchange, None] = OrderedDict()
         self._window = _Window()
@@ -476,10 +499,10 @@ class Link:
         if self._ticks_at_news:
             self._host.tick_by(self.heard_at)
         self._reader.feed(data)
-        next_reply, sent = self._reader.gets, self._sent
+        next_reply, sent = self._reader.next_reply, self._sent
         while self.state is not _CLOSED:
             try:
-                reply = next_reply()
+                reply = next_reply(sent[0].wants_text if sent else False)
             except (ConnectionClosed, TypeError, MemoryError) as error:
                 self._close_unreadable(error)
                 return
@@ -511,7 +534,7 @@ class Link:
 
     def _take_push(self, push: Reply, progress_at: float) -> bool:
         """Return False if the push is for `intercept`."""
-        if not self.wants_busy_notices or push != _BUSY_NOTICE:
+        if not self.wants_busy_notices or push not in _BUSY_NOTICES:
             return self.intercept is None or not self.is_ready
         if self._sent:
             self._busy_at = self._sent[0], len(self._sent[0].replies)

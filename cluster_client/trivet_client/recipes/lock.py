@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from trivet_client.client import BaseClient
 from trivet_client.errors import ConnectionLost
-from trivet_client.recipes.base import Stepping, repeating_view
+from trivet_client.recipes.base import Stepping, once_view, repeating_view, step_view
 from trivet_client.recipes.lease import BaseLock, Lease
 from trivet_client.recipes.replication import Confirmed, ReplicatedScript
 from trivet_client.recipes.shared import checks
@@ -68,8 +68,8 @@ class Lock(BaseLock[FencedLease], Stepping):
         self._wanted_key = self._key + b":wanted"
         self._wake_key = self._key + b":wake"
         self._acquire_script = ReplicatedScript(self._for("acquire"), ACQUIRE, replicas, is_exclusive=True)
-        self._renew_script = ReplicatedScript(self._for("renew"), RENEW, replicas, is_exclusive=True)
-        self._release_once = self._for("release").with_options(retry_lost="never").register_script(RELEASE)
+        self._replicas = replicas
+        self._release_once = step_view(once_view(client), self, "release").register_script(RELEASE)
 
     async def locked(self) -> bool:
         """Return whether anyone holds the lock."""
@@ -98,8 +98,9 @@ class Lock(BaseLock[FencedLease], Stepping):
         return Waiter(self._for("wait"), self._wake_key, leaders=1)
 
     async def _renew(self, lease: Lease) -> float | None:
+        script = ReplicatedScript(self._for("renew"), RENEW, self._replicas, is_exclusive=True)
         # Each attempt extends the key. After the end of the lease, that would only keep other callers out.
-        step = await self._renew_script((self._key,), (lease._owner, self._ttl_ms), timeout_s=lease.valid_for_s)
+        step = await script((self._key,), (lease._owner, self._ttl_ms), timeout_s=lease.valid_for_s)
         return step.sent_at if step.reply else None
 
     async def _release(self, owner: bytes) -> bool:

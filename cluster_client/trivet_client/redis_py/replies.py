@@ -1,6 +1,9 @@
 """Turns replies and errors into those of redis-py."""
 
+import gc
 from collections.abc import Callable, Sequence
+from functools import partial
+from operator import methodcaller
 from typing import Any, Final
 
 import redis
@@ -9,7 +12,10 @@ from redis.connection import DefaultParser, Encoder  # type: ignore[attr-defined
 from trivet_client import errors
 from trivet_client.core.calls import Call
 from trivet_client.errors import ClientError, ServerError
+from trivet_client.replies import with_leaves
 from trivet_wire.reply_reader import ErrorReply, Reply
+
+_PLAIN: Final = frozenset({bytes, int, float, bool, type(None), list, dict, set})
 
 
 class ClusterUnavailable(redis.ConnectionError, errors.ClusterUnavailable):
@@ -42,15 +48,24 @@ def for_redis_py(error: ClientError | ErrorReply) -> Exception:
 
 def converted(reply: Reply, encoder: Encoder | None) -> Reply:
     """Return the reply as the parser of redis-py would. Without an `encoder`, bytes stay bytes."""
-    if type(reply) is bytes:
-        return reply if encoder is None else reply.decode(encoder.encoding, encoder.encoding_errors)
-    if isinstance(reply, list):
-        return [converted(each, encoder) for each in reply]
-    if isinstance(reply, dict):
-        return {converted(key, encoder): converted(value, encoder) for key, value in reply.items()}
-    if isinstance(reply, set):
-        return {converted(each, encoder) for each in reply}
-    return for_redis_py(reply) if isinstance(reply, ClientError | ErrorReply) else reply
+    if encoder is None and (type(reply) is bytes or _is_plain(reply)):
+        return reply
+    return with_leaves(reply, partial(_converter, encoder))
+
+
+def _is_plain(reply: Reply) -> bool:
+    """Return whether no part of a reply needs another class. A loop in Python over all parts would take far longer."""
+    level = [reply]
+    while level and _PLAIN.issuperset(map(type, level)):
+        level = gc.get_referents(*level)
+    return not level
+
+
+def _converter(encoder: Encoder | None, kind: type) -> Callable[[Any], Reply] | None:
+    if kind is not bytes or encoder is None:
+        return for_redis_py if issubclass(kind, (ClientError, ErrorReply)) else None
+    codec = encoder.encoding, encoder.encoding_errors
+    return bytes.decode if codec == ("utf-8", "strict") else methodcaller("decode", *codec)
 
 
 class NoRetry:

@@ -9,6 +9,7 @@ from trivet_client.commands.base import V, unchanged
 from trivet_client.commands.blocking import BlockingCommands
 from trivet_client.errors import CrossSlotError
 from trivet_client.porting import as_in_redis_py
+from trivet_client.replies import outcome_as_text
 from trivet_client.routes import cursor_slot
 from trivet_client.sync.dispatcher import Dispatcher
 from trivet_client.sync.scan_marks import with_mark, without_mark
@@ -34,8 +35,9 @@ class Runner(BlockingCommands[V]):
             call = self._dispatcher.calls.call(arguments)
         if call.waits_for_index and (slot := cursor_slot(call.arguments)) is not None:
             call.slot, call.primary_only = slot, True
+        call.wants_text = self._decode is not unchanged and not call.is_binary
         reply = self._dispatcher.reply(call)
-        return reply if call.is_binary else self._decode(reply)
+        return outcome_as_text(reply) if call.wants_text else reply
 
     def execute_command(self, name: Argument, *arguments: Argument) -> Any:
         """Like execute(), but as in redis-py: `name` can have two words, and replies such as OK are converted."""
@@ -48,10 +50,9 @@ class Runner(BlockingCommands[V]):
             call = dispatcher.calls.call(arguments)
         except CrossSlotError as error:
             return convert(self._run_across_slots(arguments, error))
+        call.wants_text = self._decode is not unchanged and not call.is_binary
         dispatcher.run((call,))
-        if self._decode is unchanged or call.is_binary:
-            return convert(call.reply())
-        return convert(self._decode(call.reply()))
+        return convert(outcome_as_text(call.reply()) if call.wants_text else call.reply())
 
     def _run_scan(
         self, convert: Callable[[Reply], T], command: tuple[Argument, ...], cursor: Argument, *options: Argument

@@ -167,3 +167,10 @@ def test_blocks_that_end_in_other_threads_release_their_own_leases(server):
         is_releasing.append(True)
         lock.__exit__(None, None, None)
         assert not is_releasing and not lock.locked()
+
+
+async def test_a_lock_has_the_options_of_its_own_view_of_a_client(shell, store):
+    """A client keeps what its recipes share, and a view begins as a copy of that client."""
+    shell.Lock(store, "a")
+    lock = shell.Lock(store.with_options(retry_timeout_s=7), "a")
+    assert lock._client.options.retry_timeout_s == lock._release_once._dispatcher.options.retry_timeout_s == 7

@@ -41,9 +41,9 @@ async def watched_transaction(client):
         transaction.multi().command("EVAL_RO", ENDLESS, 1, "a")
 
 
-async def check_one_victim(shell, servers, work):
+async def check_one_victim(shell, servers, work, **options):
     nodes = slow_nodes()
-    async with connect(shell, servers) as client:
+    async with connect(shell, servers, **options) as client:
         await client.set("a", 1)
         with pytest.raises(ClientError) as caught:
             await work(client)
@@ -53,8 +53,9 @@ async def check_one_victim(shell, servers, work):
 
 
 @pytest.mark.trivet_sentinels(sync=True)
-async def test_an_endless_script_stops_only_one_node(shell, trivet_sentinels):
-    await check_one_victim(shell, trivet_sentinels, script)
+@pytest.mark.parametrize("decode_responses", [False, True])
+async def test_an_endless_script_stops_only_one_node(shell, trivet_sentinels, decode_responses):
+    await check_one_victim(shell, trivet_sentinels, script, decode_responses=decode_responses)
 
 
 @pytest.mark.release(but_every=3)

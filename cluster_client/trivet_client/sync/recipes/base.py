@@ -3,7 +3,7 @@
 
 import logging
 import math
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 from weakref import WeakKeyDictionary
 
 from trivet_client.arguments import Argument
@@ -13,7 +13,7 @@ from trivet_client.events import LOGGER
 from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.keys import tagged_key
 from trivet_client.sync.client import BaseClient
-from trivet_client.sync.dispatcher import shallow_copy
+from trivet_client.sync.dispatcher import Dispatcher, shallow_copy
 
 C = TypeVar("C", bound=BaseClient[Any])
 
@@ -82,9 +82,31 @@ def log_failure(client: BaseClient[Any], error: ClientError, message: str, *argu
         warn(client, f"{message}: %s", *arguments, error)
 
 
+class _Views(NamedTuple):
+    made_for: Dispatcher
+    repeating: BaseClient[bytes]
+    once: BaseClient[bytes]
+
+
 def repeating_view(client: BaseClient[Any]) -> BaseClient[bytes]:
     """Return a view that asks only primaries, returns bytes, and repeats any command after a lost reply."""
+    return _views(client).repeating
+
+
+def once_view(client: BaseClient[Any]) -> BaseClient[bytes]:
+    """As repeating_view(), but the view repeats no command."""
+    return _views(client).once
+
+
+def _views(client: BaseClient[Any]) -> _Views:
+    """The client keeps them, because checking their options takes longer than a command."""
     if not isinstance(client, BaseClient):
         package = BaseClient.__module__.removesuffix(".client")
         raise TypeError(f"expected a client of {package}, not {type(client).__module__}.{type(client).__name__}")
-    return client.as_bytes().with_options(retry_lost="always", read_from_replicas=False, use_near_cache=False)
+    views: _Views | None = vars(client).get("_recipe_views")
+    # A copy of a client with other options also has the attributes of the original.
+    if views is None or views.made_for is not client._dispatcher:
+        repeating = client.as_bytes().with_options(retry_lost="always", read_from_replicas=False, use_near_cache=False)
+        views = _Views(client._dispatcher, repeating, repeating.with_options(retry_lost="never"))
+        vars(client)["_recipe_views"] = views
+    return views

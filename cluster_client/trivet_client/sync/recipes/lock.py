@@ -9,7 +9,7 @@ from trivet_client.recipes.shared.keys import tagged_key
 from trivet_client.recipes.shared.lock import ACQUIRE, LOOK, RELEASE, RENEW, LockLost
 from trivet_client.slots import key_slot
 from trivet_client.sync.client import BaseClient
-from trivet_client.sync.recipes.base import Stepping, repeating_view
+from trivet_client.sync.recipes.base import Stepping, once_view, repeating_view, step_view
 from trivet_client.sync.recipes.lease import BaseLock, Lease
 from trivet_client.sync.recipes.replication import Confirmed, ReplicatedScript
 from trivet_client.sync.recipes.waiting import Waiter
@@ -69,8 +69,8 @@ class Lock(BaseLock[FencedLease], Stepping):
         self._wanted_key = self._key + b":wanted"
         self._wake_key = self._key + b":wake"
         self._acquire_script = ReplicatedScript(self._for("acquire"), ACQUIRE, replicas, is_exclusive=True)
-        self._renew_script = ReplicatedScript(self._for("renew"), RENEW, replicas, is_exclusive=True)
-        self._release_once = self._for("release").with_options(retry_lost="never").register_script(RELEASE)
+        self._replicas = replicas
+        self._release_once = step_view(once_view(client), self, "release").register_script(RELEASE)
 
     def locked(self) -> bool:
         """Return whether anyone holds the lock."""
@@ -99,8 +99,9 @@ class Lock(BaseLock[FencedLease], Stepping):
         return Waiter(self._for("wait"), self._wake_key, leaders=1)
 
     def _renew(self, lease: Lease) -> float | None:
+        script = ReplicatedScript(self._for("renew"), RENEW, self._replicas, is_exclusive=True)
         # Each attempt extends the key. After the end of the lease, that would only keep other callers out.
-        step = self._renew_script((self._key,), (lease._owner, self._ttl_ms), timeout_s=lease.valid_for_s)
+        step = script((self._key,), (lease._owner, self._ttl_ms), timeout_s=lease.valid_for_s)
         return step.sent_at if step.reply else None
 
     def _release(self, owner: bytes) -> bool:
