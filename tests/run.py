@@ -328,6 +328,7 @@ def benchmarks(run: Run) -> None:
     run.step("memory", *bench, "--memory", *peers)
     run.step("memory after overwrites", *bench, "--memory", "--only=overwrites", *peers)
     run.step("hit rates", *bench, "--hit-rates")
+    run.step("features", *bench, "--features", *peers)
     run.step("growth", *bench, "--growth", *peers)
     run.step("delays", *bench, "--delays", "--rounds=1", *peers)
     run.step("work on all data", *bench, "--all-data", *(peer for peer in peers if "valkey" in peer))
@@ -342,7 +343,6 @@ def benchmarks(run: Run) -> None:
     run.step("elections", COMPILED / "bin/python", "-m", "tests.elections", "trivet", *filter(None, newer))
     run.step("a client to compare with", COMPILED / "bin/pip", "install", "--quiet", "valkey-glide")
     run.step("clients", *bench, "--clients", "--rounds=3", *(peer for peer in peers if "valkey" in peer))
-    run.step("embedded servers", BIN / "trivet", "bench", "--embedded")
 
 
 def continue_in_environment(extra: str) -> Never:

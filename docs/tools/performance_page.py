@@ -6,6 +6,7 @@ The page is about a compiled build without tuning. A table without a result stay
 import json
 import re
 import sys
+import textwrap
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from statistics import geometric_mean, median
@@ -13,12 +14,16 @@ from typing import Any, Final
 
 from trivet_deploy.internal.bench.cases import held_out_cases, leading_cases
 from trivet_deploy.internal.bench.failovers import gap_cells
+from trivet_deploy.internal.bench.features import INTERFACES, feature_cells
+from trivet_deploy.internal.bench.growth.scenes import CROWD, VALUE_SCENES
+from trivet_deploy.internal.bench.growth.verdict import RATIO_MAX, Row
 from trivet_deploy.internal.bench.libraries.loads import LIBRARIES
 from trivet_deploy.internal.bench.replication import SYNC
 
 PAGE: Final = Path(__file__).parents[1] / "performance.md"
 _BUILDS: Final = ("compiled", "interpreted")
 _CASES: Final = sorted(case.name for case in (*leading_cases(1), *held_out_cases(1)))
+_SCENES: Final = {scene.name for scene in (CROWD, *VALUE_SCENES)}
 
 Result = dict[str, Any]
 
@@ -178,30 +183,27 @@ def _number(value: float) -> str:
     return f"{value:,.0f}" if value >= 9.95 else f"{value:#.2g}"
 
 
-def _grid(corner: str, cells: dict[str, dict[str, Any]], value: Callable[[Any], float]) -> str:
-    """`cells` has the rows, each by its columns."""
-    columns = list({column: None for row in cells.values() for column in row})
-    rows = (
-        (name, *(_number(value(row[column])) if column in row else "" for column in columns))
-        for name, row in cells.items()
-    )
-    return table((corner, *columns), rows)
-
-
 def clients(results: Results) -> str:
-    return _grid("CPU time in µs", results.figures("client_cpu_us"), median)
+    cells = results.figures("client_cpu_us")
+    loads = list(next(iter(cells.values())))
+    rows = ((name, *(_number(median(row[load])) for load in loads)) for name, row in cells.items())
+    return table(("CPU time in µs", *loads), rows)
 
 
-def classes(results: Results) -> str:
-    rows = (
-        (use, _number(row["trivet"]), _number(row["redis-py"]), f"{row['trivet'] / row['redis-py']:.1f}")
-        for use, row in results.figures("classes_cpu_us").items()
-    )
-    return table(("CPU time in µs", "trivet_client.redis_py", "redis-py", "ratio"), rows)
+def features(results: Results) -> str:
+    result = results.newest(lambda result: {row["scene"] for row in result.get("features", ())} == set(INTERFACES))
+    headings, *rows = feature_cells([Row(**row) for row in result["features"]])
+    return table(headings, rows)
 
 
-def embedded(results: Results) -> str:
-    return _grid("CPU time in ms", results.figures("embedded"), lambda costs: costs["cpu_ms"])
+def growth(results: Results) -> str:
+    """Return each command once, with the ratio of its worst case."""
+    result = results.newest(lambda result: {row["scene"] for row in result.get("growth", ())} >= _SCENES)
+    worst: dict[str, float] = {}
+    for row in sorted(result["growth"], key=lambda row: -row["ratio"]):
+        if row["ratio"] > RATIO_MAX and (command := re.match(r"[A-Z][A-Z._]+(?: [A-Z-]{3,}\b)?", row["case"])):
+            worst.setdefault(command[0], row["ratio"])
+    return textwrap.fill(", ".join(f"`{command}` {_number(ratio)}" for command, ratio in worst.items()), 160) + "\n"
 
 
 def documents(results: Results) -> str:
@@ -221,7 +223,7 @@ def documents(results: Results) -> str:
 def main(folder: Path) -> None:
     results, text = Results(folder), PAGE.read_text()
     of_nodes = (leading, libraries, documents, memory, all_data, delays, synchronous, durable, failovers)
-    for make in (*of_nodes, clients, classes, embedded):
+    for make in (*of_nodes, features, growth, clients):
         try:
             rows = make(results)
         except NoResult:

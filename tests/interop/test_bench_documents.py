@@ -21,4 +21,5 @@ def test_each_part_has_its_rows(tmp_path):
     [written] = tmp_path.glob("*.json")
     rows = json.loads(written.read_text())["documents"]
     assert {row["reference_name"] for row in rows} == {"RediSearch", "numpy", "its text", "GET", "the same in 100 KB"}
+    assert "GROUPBY with AVG and MAX, 500 documents" in {row["case"] for row in rows}
     assert all(row["node"] > 0 and row["reference"] > 0 for row in rows if row["unit"] == "µs")

@@ -29,9 +29,9 @@ from trivet_deploy.internal.bench.cases import (
 from trivet_deploy.internal.bench.clients import bench_clients
 from trivet_deploy.internal.bench.delays import WORKS, Work, measure_delays
 from trivet_deploy.internal.bench.documents import QUICK_SIZES, SIZES, bench_documents
-from trivet_deploy.internal.bench.embedded import bench_embedded
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.failovers import bench_failovers
+from trivet_deploy.internal.bench.features import EMBEDDED, feature_cells, measure_features
 from trivet_deploy.internal.bench.growth.peaks import FULL, QUICK, bench_peaks
 from trivet_deploy.internal.bench.growth.run import all_parts, measure_parts
 from trivet_deploy.internal.bench.growth.silence import MEMBERS, QUICK_MEMBERS, bench_silence
@@ -69,7 +69,14 @@ from trivet_deploy.internal.bench.servers import (
     running,
 )
 from trivet_deploy.internal.bench.summary import mean_ratio, summarize
-from trivet_deploy.internal.bench.tables import delay_table, growth_table, hit_rate_table, memory_table, speed_table
+from trivet_deploy.internal.bench.tables import (
+    delay_table,
+    figures_table,
+    growth_table,
+    hit_rate_table,
+    memory_table,
+    speed_table,
+)
 from trivet_deploy.tables import Terminal
 
 _NODE = "node"
@@ -102,6 +109,7 @@ class _Program:
 @click.option("--libraries", is_flag=True, help="Compare the CPU time for a job or request of Celery, BullMQ and more.")
 @click.option("--memory", is_flag=True, help="Compare the memory of a key or member instead of the speed.")
 @click.option("--hit-rates", is_flag=True, help="Compare how many keys a cache with a memory limit still has.")
+@click.option("--features", is_flag=True, help="Compare the CPU time of each feature through each interface.")
 @click.option("--growth", is_flag=True, help="List the commands that grow too fast with size, or cost far more.")
 @click.option("--silence", is_flag=True, help="Measure how long all work on a million members delays sentinels.")
 @click.option("--peaks", is_flag=True, help="Measure the peak memory when a write repeats, is replicated and loaded.")
@@ -119,7 +127,7 @@ class _Program:
 @click.option("--receipts", is_flag=True, help="Measure the speed of sessions, and the memory of abandoned ones.")
 @click.option("--history", is_flag=True, help="Compare writes with and without the history of the append-only file.")
 @click.option("--clients", is_flag=True, help="Compare trivet_client with other libraries: CPU time, and outages.")
-@click.option("--embedded", is_flag=True, help="Measure the start and the commands of embedded servers, and fakeredis.")
+@click.option("--embedded", is_flag=True, help="Compare embedded servers with fakeredis, as --features does.")
 @click.option(
     "--proxy",
     is_flag=True,
@@ -171,6 +179,7 @@ def bench(
     memory: bool,
     hit_rates: bool,
     libraries: bool = False,
+    features: bool = False,
     growth: bool = False,
     silence: bool = False,
     peaks: bool = False,
@@ -200,12 +209,14 @@ def bench(
     output: str,
 ) -> None:
     """Compare the speed of a node, or its memory, with redis-server or other peers."""
+    if embedded and only:
+        raise click.UsageError("--embedded takes no --only. To choose a feature, use --features --only")
     console = Terminal()
     options = Options(rounds, quick, only, python, leading)
     try:
         builds: dict[str, str] = {}
         if embedded:
-            figures = bench_embedded(rounds, only, console)
+            figures = _bench_features(attrs.evolve(options, only=EMBEDDED), [], console)
         elif large:
             sizes = LargeOptions(nodes, simulated_nodes, budget_s, python, quick, interpreted, peers)
             figures = bench_large(sizes, console)
@@ -216,6 +227,7 @@ def bench(
             builds = {program.name: program.build for program in programs}
             wanted = {
                 _bench_libraries: libraries,
+                _bench_features: features,
                 _bench_growth: growth,
                 _bench_silence: silence,
                 _bench_peaks: peaks,
@@ -338,6 +350,16 @@ def _bench_libraries(options: Options, programs: list[_Program], console: Consol
     commands = {program.name: program.command for program in programs}
     console.print(f"{_title(programs)}, {options.rounds} rounds")
     return bench_libraries(commands, options.rounds, _QUICK_SCALE if options.quick else 1.0, options.only, console)
+
+
+def _bench_features(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    peers = {program.name: program.command for program in programs[1:]}
+    with console.status("features"):
+        rows = list(measure_features(options.python, peers, options.rounds, options.only))
+    _require([row.case for row in rows], options.only)
+    headings, *cells = feature_cells(rows)
+    console.print(figures_table(headings, cells, names=len(headings)))
+    return {"features": [attrs.asdict(row) for row in rows]}
 
 
 def _bench_growth(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:

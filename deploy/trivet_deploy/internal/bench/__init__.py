@@ -9,7 +9,7 @@ is the ratio to the fastest peer: the median of all rounds, with the smallest an
     measure       one measurement                    tables        the output of `trivet bench`
     summary       computes the ratios                memory        compares the memory instead of the speed
     clients       compares client libraries          overwrites    the memory after heavy writes
-    replication   compares the two modes             embedded      servers in this process, and fakeredis
+    replication   compares the two modes             features      each feature through each interface
     growth        every command at two sizes         delays        how long large work delays other clients
     large         clusters of many nodes             receipts      the speed and memory of sessions
     proxy         `trivet proxy` beside HAProxy      documents     JSON and search

@@ -1,6 +1,7 @@
 """The speed and memory of JSON documents and of search, each beside a reference.
 
     text, tags and numbers   RediSearch 1.2, which Debian has. It needs older commands to create and fill an index
+    aggregation              the same, on half as many documents
     nearest vectors          a product of matrices in bare numpy, on one thread
     JSON                     the node's own GET, the document's text, and a document of a tenth of the size
 
@@ -15,7 +16,7 @@ import sys
 import tempfile
 from array import array
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import contextmanager
 from itertools import accumulate, product
 from pathlib import Path
 from statistics import median
@@ -54,6 +55,10 @@ _SEARCHES: Final[dict[str, Callable[[int], list[Argument]]]] = {
     "a phrase": lambda n: [f'"{_WORDS[100 + n]} {_WORDS[50 + n % 50]}"'],
     "a range of numbers": lambda n: [f"@number:[{n * 4} {n * 4 + 99}]"],
 }
+_AGGREGATED_SCHEMA: Final = "SCHEMA tag TAG SORTABLE number NUMERIC SORTABLE"
+_AGGREGATION: Final = "FT.AGGREGATE index * GROUPBY 1 @tag REDUCE AVG 1 @number AS mean REDUCE MAX 1 @number AS most"
+_GROUPS: Final = 50
+_AGGREGATIONS: Final = 5
 # BLAS reads its number of threads when numpy is imported, so this needs a process of its own.
 _BARE_NUMPY: Final = """
 import sys, time, numpy
@@ -82,7 +87,7 @@ class Row:
 def bench_documents(
     commands: Sequence[list[str]], sizes: Sequence[int], rounds: int, only: str, console: Console
 ) -> dict[str, Any]:
-    """Measure the parts "text", "vectors" and "JSON", if `only` is in their name. Raises BenchError.
+    """Measure the parts "text", "aggregation", "vectors" and "JSON", if `only` is in their name. Raises BenchError.
 
     `commands` start the node and a redis-server.
     """
@@ -90,6 +95,8 @@ def bench_documents(
     with tempfile.TemporaryDirectory(prefix="trivet-bench-") as path:
         for size in sizes if only in "text" else ():
             rows += _measure_text(commands, size, rounds, Path(path))
+        for size in sizes if only in "aggregation" else ():
+            rows.append(_measure_aggregation(commands, size // 2, rounds, Path(path)))
         for size in sizes if only in "vectors" else ():
             rows.append(_measure_vectors(commands[0], size, rounds, Path(path)))
         if only in "JSON":
@@ -109,6 +116,7 @@ def send_typical_work(node: Server, size: int) -> None:
         _cpu_us(node, [["HSET", f"document:{number}", *_fields(number, draws)] for number in range(size)])
         for arguments in _SEARCHES.values():
             _cpu_us(node, [["FT.SEARCH", "index", *arguments(number)] for number in range(min(size, _QUERIES))])
+    _cpu_us(node, [_AGGREGATION.split()] * _AGGREGATIONS)
     steps: Requests = (
         ("JSON.SET", "$", text),
         ("JSON.GET",),
@@ -122,16 +130,24 @@ def send_typical_work(node: Server, size: int) -> None:
     _cpu_us(node, [["DEL", f"document:{number}", f"json:{number}"] for number in range(size)])
 
 
-def _measure_text(commands: Sequence[list[str]], size: int, rounds: int, folder: Path) -> list[Row]:
+@contextmanager
+def _with_index(commands: Sequence[list[str]], schema: Sequence[str], folder: Path) -> Iterator[tuple[Server, Server]]:
+    """Run the node and RediSearch, each with an empty index."""
     if not REDISEARCH.exists():
         raise BenchError(f"{REDISEARCH} is missing: install Debian's redis-redisearch, or pass --only vectors or JSON")
-    with ExitStack() as stack:
-        node = stack.enter_context(running("node", commands[0], folder))
-        peer = stack.enter_context(running("peer", [*commands[1], "--loadmodule", str(REDISEARCH)], folder))
+    with (
+        running("node", commands[0], folder) as node,
+        running("peer", [*commands[1], "--loadmodule", str(REDISEARCH)], folder) as peer,
+    ):
         for server in node, peer:
-            server.call("FT.CREATE", "index", *_SCHEMA)
+            server.call("FT.CREATE", "index", *schema)
+        yield node, peer
+
+
+def _measure_text(commands: Sequence[list[str]], size: int, rounds: int, folder: Path) -> list[Row]:
+    with _with_index(commands, _SCHEMA, folder) as (node, peer):
         before = node.resident_bytes(), peer.resident_bytes()
-        costs = {"indexed write": _fill_indexes(node, peer, size)}
+        costs = {"indexed write": _fill_indexes(node, peer, size, _fields)}
         grown = (node.resident_bytes() - before[0]) / size, (peer.resident_bytes() - before[1]) / size
         for name, arguments in _SEARCHES.items():
             searches = [["FT.SEARCH", "index", *arguments(number)] for number in range(_QUERIES)]
@@ -144,12 +160,26 @@ def _measure_text(commands: Sequence[list[str]], size: int, rounds: int, folder:
     return [*rows, Row(f"a document and its index, {size:,} documents", "bytes", *grown, "RediSearch")]
 
 
-def _fill_indexes(node: Server, peer: Server, size: int) -> tuple[float, float]:
+def _measure_aggregation(commands: Sequence[list[str]], size: int, rounds: int, folder: Path) -> Row:
+    requests = [_AGGREGATION.split()] * _AGGREGATIONS
+    with _with_index(commands, _AGGREGATED_SCHEMA.split(), folder) as (node, peer):
+        _fill_indexes(
+            node, peer, size, lambda _, draws: ["tag", f"t{draws.randrange(_GROUPS)}", "number", draws.randrange(size)]
+        )
+        if _total(node, requests[0]) != _total(peer, requests[0]):
+            raise BenchError("the node and RediSearch find different numbers of groups")
+        cost = _medians([(_cpu_us(node, requests), _cpu_us(peer, requests)) for _ in range(rounds)])
+    return Row(f"GROUPBY with AVG and MAX, {size:,} documents", "µs", *cost, "RediSearch")
+
+
+def _fill_indexes(
+    node: Server, peer: Server, size: int, fields_of: Callable[[int, random.Random], list[Argument]]
+) -> tuple[float, float]:
     """Return the CPU microseconds of a write on both. A search ends each turn, so that no work is left for later."""
     draws = random.Random(1)
     costs = []
     for first in range(0, size, size // 10):
-        documents = {f"document:{number}": _fields(number, draws) for number in range(first, first + size // 10)}
+        documents = {f"document:{number}": fields_of(number, draws) for number in range(first, first + size // 10)}
         ours: Requests = [["HSET", key, *fields] for key, fields in documents.items()]
         theirs: Requests = [["FT.ADD", "index", key, 1, "FIELDS", *fields] for key, fields in documents.items()]
         search = ["FT.SEARCH", "index", "@tag:{none}"]

@@ -27,6 +27,7 @@ from rich.table import Table
 from trivet_client import Address, ClusterClient, sync
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.internal.bench.errors import BenchError
+from trivet_deploy.internal.bench.tables import figures_table
 from trivet_deploy.model.info import SYNC
 from trivet_deploy.model.settings import APPENDFSYNC, Shape
 from trivet_deploy.testing.cluster import LocalCluster
@@ -149,10 +150,7 @@ def bench_outages(peers: Sequence[str], only: str, quick: bool, console: Console
 
 def _table(rows: Sequence[Mapping[str, Any]]) -> Table:
     title = "{}: {}. Delays of healthy shards: before / in the fault".format(*cells(rows[0]))
-    table = Table(*HEADINGS[2:], title=title, box=None)
-    for row in rows:
-        table.add_row(*cells(row)[2:])
-    return table
+    return figures_table(HEADINGS[2:], (cells(row)[2:] for row in rows), title, names=len(HEADINGS))
 
 
 def cells(row: Mapping[str, Any]) -> tuple[str, ...]:

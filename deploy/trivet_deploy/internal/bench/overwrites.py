@@ -8,11 +8,11 @@ from typing import Any, Final
 
 import attrs
 from rich.console import Console
-from rich.table import Table
 
 from trivet_deploy.internal.bench.cases import Case
 from trivet_deploy.internal.bench.measure import measure
 from trivet_deploy.internal.bench.servers import Server, running
+from trivet_deploy.internal.bench.tables import figures_table
 from trivet_wire.process import linux
 
 NAME: Final = "overwrites"
@@ -47,10 +47,8 @@ def bench_overwrites(commands: Mapping[str, list[str]], console: Console) -> dic
     """Measure each scene on new servers, print a table, and return the figures."""
     with console.status(NAME):
         rows = [row for scene in _SCENES for name in commands for row in _measure(scene, name, commands[name])]
-    table = Table("with", "server", "counted MB", "growth at rest", "peak", "CPU s", box=None, pad_edge=False)
-    for row in rows:
-        table.add_row(*map(str, attrs.astuple(row)))
-    console.print(table)
+    headings = ("with", "server", "counted MB", "growth at rest", "peak", "CPU s")
+    console.print(figures_table(headings, ([*map(str, attrs.astuple(row))] for row in rows), names=2))
     return {NAME: [attrs.asdict(row) for row in rows]}
 
 

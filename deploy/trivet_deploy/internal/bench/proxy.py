@@ -31,6 +31,9 @@ _COMMANDS: Final = (("SET", "key:__rand_int__", "x" * 32), ("GET", "key:__rand_i
 # The depth of pipelines, and the number of requests.
 _SHAPES: Final = ((1, 60_000), (16, 600_000))
 _CLIENTS: Final = 50
+_SHORT_LIVED_CLIENTS: Final = 8000
+# The size of large values in MB, and the number of requests.
+_LARGE: Final = ((1, 1000), (10, 250))
 _HAPROXY_CONFIG: Final = """\
 global
   nbthread 1
@@ -47,16 +50,16 @@ listen bench
 
 def bench_proxy(python: str, rounds: int, scale: float, only: str, console: Console) -> dict[str, Any]:
     """Print and return the figures. Raises BenchError."""
-    cases = [
-        Case(words[0], words, _CLIENTS, pipeline, int(requests * scale), "")
-        for pipeline, requests in _SHAPES
-        for words in _COMMANDS
-    ]
-    cases = [case for case in cases if only in case.name]
+    cases = [case for case in _cases(scale) if only in case.name]
     with tempfile.TemporaryDirectory(prefix="trivet-bench-") as path, ExitStack() as stack:
         folder = Path(path)
         node = stack.enter_context(running("node", node_command(python), folder))
-        fronts = [stack.enter_context(running_proxy(python, node, folder)), stack.enter_context(_haproxy(node, folder))]
+        for size_mb, _ in _LARGE:
+            node.call("SET", f"large:{size_mb}", bytes(size_mb * 10**6))
+        fronts = [
+            stack.enter_context(running_proxy(python, node, folder)),
+            stack.enter_context(running_haproxy(node, folder)),
+        ]
         samples, of_node = _measure_rounds(cases, fronts, node, rounds)
         summaries = summarize(samples, PROXY, HAPROXY)
         console.print(speed_table(summaries, f"{PROXY} against {HAPROXY}, {rounds} rounds"))
@@ -68,6 +71,27 @@ def bench_proxy(python: str, rounds: int, scale: float, only: str, console: Cons
         f"After all links broke, each had its next reply within {crowd['recovery_s']:.1f} s."
     )
     return {"summary": [attrs.asdict(row) for row in summaries], "node_cpu_us": of_node, "connections": crowd}
+
+
+def _cases(scale: float) -> list[Case]:
+    """The words of a case can begin with options of redis-benchmark."""
+    cases = [
+        Case(words[0], words, _CLIENTS, pipeline, int(requests * scale), "")
+        for pipeline, requests in _SHAPES
+        for words in _COMMANDS
+    ]
+    cases += [
+        Case(f"connect, {words[0]}, close", ("-k", "0", *words), _CLIENTS, 1, int(_SHORT_LIVED_CLIENTS * scale), "")
+        for words in _COMMANDS
+    ]
+    for size_mb, requests in _LARGE:
+        # So large a value does not fit on a command line.
+        commands = {"SET": ("-d", str(size_mb * 10**6), "-t", "set"), "GET": ("GET", f"large:{size_mb}")}
+        cases += [
+            Case(f"{name} of {size_mb} MB", words, 1, 1, int(requests * scale), "", range=1)
+            for name, words in commands.items()
+        ]
+    return cases
 
 
 def _measure_rounds(
@@ -124,7 +148,7 @@ def running_proxy(python: str, node: Server, folder: Path) -> Iterator[Server]:
 
 
 @contextmanager
-def _haproxy(node: Server, folder: Path) -> Iterator[Server]:
+def running_haproxy(node: Server, folder: Path) -> Iterator[Server]:
     program = shutil.which(HAPROXY) or shutil.which(HAPROXY, path="/usr/sbin")
     if program is None:
         raise BenchError("haproxy is not installed: the benchmark compares the proxy with it")

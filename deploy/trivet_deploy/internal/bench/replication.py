@@ -6,7 +6,7 @@ All have `appendfsync everysec`, except the synchronous nodes in default_cases()
 import shutil
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from pathlib import Path
 from typing import Final
 
@@ -15,10 +15,8 @@ import attrs
 from trivet_deploy.internal.bench.cases import Case
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.measure import Measurement, background_load, measure
-from trivet_deploy.internal.bench.servers import Server, node_command, running, wait_for
+from trivet_deploy.internal.bench.servers import Server, node_command, running, running_command, wait_for
 from trivet_deploy.network import free_port
-from trivet_deploy.servers.supervisor.owner import supervisor
-from trivet_deploy.servers.supervisor.programs import COMMAND, Program
 
 SYNC: Final = "node, sync"
 ASYNC: Final = "node, async"
@@ -140,15 +138,8 @@ def _pair(name: str, command: list[str], folder: Path) -> Iterator[Server]:
         yield attrs.evolve(primary, replica=replica)
 
 
-@contextmanager
-def _sentinel(python: str, primary: Server, folder: Path) -> Iterator[None]:
+def _sentinel(python: str, primary: Server, folder: Path) -> AbstractContextManager[Server]:
     port = free_port()
     path = folder / f"sentinel-{port}.conf"
     path.write_text(f"port {port}\nbind 127.0.0.1\nsentinel monitor bench 127.0.0.1 {primary.port} 2\n")
-    command = (python, "-m", "trivet_sentinel", str(path))
-    process = supervisor().spawn(Program("sentinel", COMMAND, command, path.with_suffix(".log"), Path.cwd()))
-    try:
-        yield
-    finally:
-        process.kill()
-        process.wait()
+    return running_command("sentinel", [python, "-m", "trivet_sentinel", str(path)], port, folder)

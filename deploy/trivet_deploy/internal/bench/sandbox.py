@@ -18,6 +18,7 @@ from rich.table import Table
 
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.servers import Server, running
+from trivet_deploy.internal.bench.tables import figures_table
 from trivet_wire.reply_reader import ErrorReply
 
 TARGET: Final = 0.6
@@ -261,10 +262,8 @@ def _cpu_s(server: Server, script: str, count: int) -> float:
 def _table(costs: Sequence[Cost], rounds: int) -> Table:
     slow = sum(cost.ratio < TARGET for cost in costs)
     caption = f"{slow} of {len(costs)} below {TARGET}"
-    table = Table(title=f"CPU time of the functions of scripts, {rounds} rounds", caption=caption, box=None)
-    table.add_column("function")
-    for heading in ("node ns", "peer ns", "ratio", "fastest peer"):
-        table.add_column(heading, justify="right", no_wrap=True)
+    headings = ("function", "node ns", "peer ns", "ratio", "fastest peer")
+    table = figures_table(headings, (), f"CPU time of the functions of scripts, {rounds} rounds", caption)
     for cost in costs:
         table.add_row(cost.function, f"{cost.node_ns:.0f}", f"{cost.peer_ns:.0f}", f"{cost.ratio:.2f}", cost.peer)
     if costs:

@@ -7,7 +7,7 @@ import shutil
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
@@ -161,17 +161,9 @@ def running(
     setup = make_setup(setup_name, port, folder)
     place = place or folder / f"{name}-{port}"
     place.mkdir(exist_ok=True)
-    log_path = folder / f"{name}-{port}.log"
     options = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(place), *setup.server]
     with ExitStack() as stack:
-        try:
-            process = supervisor().spawn(Program(name, COMMAND, (*command, *options), log_path, Path.cwd()))
-        except LocalServerError as error:
-            raise BenchError(str(error)) from error
-        stack.callback(process.wait)
-        stack.callback(process.kill)
-        server = Server(name, port, process.pid, setup.client, process=process)
-        wait_for(lambda: _answers(process, server, log_path), f"{name} to start on port {port}")
+        server = stack.enter_context(running_command(name, [*command, *options], port, folder))
         replica = None
         if setup_name == "cluster":
             server.call("CLUSTER", "ADDSLOTS", *range(SLOT_COUNT))
@@ -181,23 +173,20 @@ def running(
         elif setup_name == "replica":
             replica = stack.enter_context(running(f"replica of {name}", command, folder))
             replica.call("REPLICAOF", "127.0.0.1", port)
-        yield attrs.evolve(server, replica=replica)
+        yield attrs.evolve(server, benchmark_options=setup.client, replica=replica)
 
 
 @contextmanager
-def running_command(name: str, command: list[str], port: int, folder: Path) -> Iterator[Server]:
+def running_command(name: str, command: Sequence[str], port: int, folder: Path) -> Iterator[Server]:
     """Run a program that answers PING on `port`, until the `with` block ends. Raises BenchError."""
-    process = supervisor().spawn(Program(name, COMMAND, tuple(command), folder / f"{name}.log", Path.cwd()))
-    server = Server(name, port, process.pid, ("-p", str(port)), process=process)
-
-    def answers() -> bool:
-        try:
-            return bool(server.call("PING"))
-        except (OSError, ErrorReply):
-            return False
-
+    log_path = folder / f"{name}-{port}.log"
     try:
-        wait_for(answers, f"{name} to start on port {port}")
+        process = supervisor().spawn(Program(name, COMMAND, tuple(command), log_path, Path.cwd()))
+    except LocalServerError as error:
+        raise BenchError(str(error)) from error
+    try:
+        server = Server(name, port, process.pid, ("-p", str(port)), process=process)
+        wait_for(lambda: _answers(process, server, log_path), f"{name} to start on port {port}")
         yield server
     finally:
         process.kill()

@@ -4,7 +4,6 @@ The server replies to PUBLISH before the subscribers have read the message. So a
 have received the last message.
 """
 
-import resource
 import socket
 import threading
 import time
@@ -18,6 +17,7 @@ from trivet_deploy.internal.bench.servers import Server
 from trivet_wire.connection import encode_request
 from trivet_wire.host.sockets import READABLE
 from trivet_wire.process.poller import open_poller
+from trivet_wire.process.portable import raise_open_files_limit
 
 _TIMEOUT_S: Final = 60.0
 _READ_BYTES: Final = 1 << 18
@@ -39,7 +39,7 @@ class Subscribers:
         self._lost = False
         self._done = threading.Event()
         self._thread = threading.Thread(target=self._read, daemon=True)
-        allow_files(count + _OTHER_FILES)
+        raise_open_files_limit(count + _OTHER_FILES)
         for _ in range(count):
             self._subscribe()
 
@@ -100,12 +100,3 @@ class Subscribers:
             self._lost = True
             self._poller.unregister(descriptor)
         return data
-
-
-def allow_files(count: int) -> None:
-    """Raise the limit of open files to `count`, as far as the system allows it."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft < count:
-        resource.setrlimit(
-            resource.RLIMIT_NOFILE, (count if hard == resource.RLIM_INFINITY else min(count, hard), hard)
-        )

@@ -1,6 +1,6 @@
 """Computes the ratios between the node and its fastest peer: for each round, and then their median."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from statistics import geometric_mean, median
 
 import attrs
@@ -19,10 +19,10 @@ class Spread:
 
 @attrs.frozen
 class CaseSummary:
-    """One case: absolute figures as medians, and ratios (node / peer) of the rounds.
+    """One case: absolute figures as medians, and the ratio (node / peer) of the rounds.
 
     The fields named `redis_` are those of `peer`, which has the highest median throughput in this case.
-    The node is better if its throughput ratio is above 1, or its CPU ratio below 1.
+    The node is better if its throughput ratio is above 1.
     """
 
     case: str
@@ -31,7 +31,6 @@ class CaseSummary:
     throughput_ratio: Spread
     node_cpu_us: float
     redis_cpu_us: float
-    cpu_ratio: Spread
     peer: str = ""
     node_p99_ms: float = 0.0
     redis_p99_ms: float = 0.0
@@ -53,28 +52,16 @@ def _summarize_case(case: str, samples: Sequence[Measurement], node: str, peers:
         [sample for sample in samples if (sample.case, sample.server) == (case, name)] for name in (node, *peers)
     )
     of_redis = max(filter(None, of_peers), key=lambda of_peer: median(sample.requests_per_s for sample in of_peer))
+    peer_by_round = {sample.round: sample.requests_per_s for sample in of_redis}
+    ratios = [sample.requests_per_s / peer_by_round[sample.round] for sample in of_node]
     return CaseSummary(
         case=case,
         node_requests_per_s=median(sample.requests_per_s for sample in of_node),
         redis_requests_per_s=median(sample.requests_per_s for sample in of_redis),
-        throughput_ratio=_ratios(of_node, of_redis, lambda sample: sample.requests_per_s),
+        throughput_ratio=Spread(median(ratios), min(ratios), max(ratios)),
         node_cpu_us=median(sample.cpu_us_per_request for sample in of_node),
         redis_cpu_us=median(sample.cpu_us_per_request for sample in of_redis),
-        cpu_ratio=_ratios(of_node, of_redis, lambda sample: sample.cpu_us_per_request),
         peer=of_redis[0].server,
         node_p99_ms=median(sample.latency_p99_ms for sample in of_node),
         redis_p99_ms=median(sample.latency_p99_ms for sample in of_redis),
     )
-
-
-def _ratios(
-    of_node: Sequence[Measurement], of_redis: Sequence[Measurement], value: Callable[[Measurement], float]
-) -> Spread:
-    redis_by_round = {sample.round: value(sample) for sample in of_redis}
-    # The kernel counts CPU time in ticks of 10 ms, so a short run can have none.
-    ratios = [
-        value(sample) / redis_by_round[sample.round] for sample in of_node if redis_by_round.get(sample.round, 0.0) > 0
-    ]
-    if not ratios:
-        return Spread(float("nan"), float("nan"), float("nan"))
-    return Spread(median(ratios), min(ratios), max(ratios))

@@ -13,7 +13,6 @@ from trivet_deploy.internal.bench import datasets
 from trivet_deploy.internal.bench.cases import CHANNEL, MEMBER_COUNT, Case, standard_cases
 from trivet_deploy.internal.bench.datasets import data, fill, template
 from trivet_deploy.internal.bench.delays import WORKS, Work, measure_delays
-from trivet_deploy.internal.bench.embedded import bench_embedded
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.hit_rates import measure_hit_rates
 from trivet_deploy.internal.bench.measure import Measurement, measure, prepare
@@ -58,7 +57,6 @@ def test_a_ratio_is_taken_within_a_round_and_its_median_over_the_rounds() -> Non
         1.0,
         1.5,
     )
-    assert summary.cpu_ratio.median == 1.5
     assert summary.node_requests_per_s == 150.0
 
 
@@ -95,7 +93,7 @@ def test_durable_writes_are_not_measured_without_strace(monkeypatch) -> None:
 @pytest.mark.needs("haproxy")
 def test_the_proxy_is_compared_with_haproxy_and_holds_its_connections() -> None:
     figures = bench_proxy(sys.executable, 1, 0.004, "", Console(quiet=True))
-    assert [row["peer"] for row in figures["summary"]] == [HAPROXY] * 4
+    assert [row["peer"] for row in figures["summary"]] == [HAPROXY] * 10
     assert figures["connections"]["recovery_s"] > 0
 
 
@@ -116,11 +114,6 @@ def test_each_case_is_compared_with_its_fastest_peer() -> None:
         ("b", 8, 10, 80),
     ]
     assert mean_ratio(summaries) == pytest.approx(2)
-
-
-def test_a_run_that_used_no_measurable_cpu_time_has_no_cpu_ratio() -> None:
-    (summary,) = summarize([sample("node", 0, 1.0, 5.0), sample("redis", 0, 1.0, 0.0)], "node", "redis")
-    assert summary.cpu_ratio.median != summary.cpu_ratio.median
 
 
 def test_the_cases_are_those_that_the_project_promises_figures_for() -> None:
@@ -295,15 +288,6 @@ def test_every_function_of_scripts_has_a_call_that_runs(tmp_path, monkeypatch) -
     monkeypatch.delitem(CALLS, "math.abs")
     with pytest.raises(BenchError, match=r"no call of math\.abs"):
         bench_sandbox(commands, 1, "rawget", Console(quiet=True))
-
-
-def test_embedded_servers_are_measured_beside_fakeredis(capsys) -> None:
-    figures = bench_embedded(1, "", Console())["embedded"]
-    assert list(figures["start of a cluster"]) == list(figures["clean start of a cluster"]) == ["embedded"]
-    assert all(figures["GET"][store]["cpu_ms"] > 0 for store in ("embedded", "fakeredis"))
-    assert "SET in a pipeline" in capsys.readouterr().out
-    with pytest.raises(BenchError, match="no case has"):
-        bench_embedded(1, "nothing", Console())
 
 
 @pytest.mark.nightly(but_every=3)

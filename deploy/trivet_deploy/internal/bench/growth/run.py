@@ -25,8 +25,8 @@ from trivet_deploy.internal.bench.growth.scenes import (
 from trivet_deploy.internal.bench.growth.stage import Player, Script
 from trivet_deploy.internal.bench.growth.verdict import FACTOR, Costs, Row
 from trivet_deploy.internal.bench.servers import running
-from trivet_deploy.internal.bench.subscribers import allow_files
 from trivet_node.server.modules import search_is_installed
+from trivet_wire.process.portable import raise_open_files_limit
 from trivet_wire.reply_reader import ErrorReply
 
 _FACTORS: Final = (1, FACTOR)
@@ -116,7 +116,7 @@ def _players(scene: Scene, commands: Mapping[str, list[str]]) -> Iterator[list[P
 def _measure_scene(scene: Scene, parts: Sequence[Part], players: Sequence[Player], pipeline: int) -> Iterator[Row]:
     data = {factor: list(scene.fill(scene.size * factor)) for factor in _FACTORS}
     clients = {factor: list(scene.clients(scene.size * factor)) for factor in _FACTORS}
-    allow_files(sum(len(clients[player.factor]) for player in players) + _SPARE_FILES)
+    raise_open_files_limit(sum(len(clients[player.factor]) for player in players) + _SPARE_FILES)
     with ExitStack() as stack:
 
         def hold(player: Player) -> None:

@@ -10,6 +10,7 @@ from rich.table import Table
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.large.figures import Figures, Load
 from trivet_deploy.internal.bench.servers import redis_server_command
+from trivet_deploy.internal.bench.tables import figures_table
 from trivet_deploy.tables import print_table
 
 REAL_SIZES: Final = "6,30"
@@ -82,9 +83,8 @@ def _table(rows: Sequence[Figures]) -> Table:
         "third: seconds to replace a third of the primaries (CPU seconds of the busiest server); "
         "a peer's node: with its sentinels, and without"
     )
-    table = Table(title="Large clusters", caption=caption, box=None, pad_edge=False, collapse_padding=True)
-    for heading in ("nodes", "", "ready", "node", "sentinel", "failover", "third"):
-        table.add_column(heading, justify="right", no_wrap=True)
+    headings = ("nodes", "", "ready", "node", "sentinel", "failover", "third")
+    table = figures_table(headings, (), "Large clusters", caption, names=0)
     for row in rows:
         table.add_row(
             str(row.nodes),

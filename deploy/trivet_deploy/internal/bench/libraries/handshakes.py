@@ -4,9 +4,7 @@ import socket
 from collections.abc import Iterator
 from typing import Final
 
-import hiredis
-
-from trivet_deploy.calls import call_all
+from trivet_deploy.calls import call_all, replies_from
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.libraries.loads import Work, expect
 from trivet_deploy.network import LOOPBACK
@@ -49,11 +47,8 @@ def _connections(port: int, *first_requests: str) -> Iterator[Work]:
 
 def _call(sock: socket.socket, request: bytes) -> object:
     sock.sendall(request)
-    reader = hiredis.Reader()
-    while (reply := reader.gets()) is False:
-        if not (data := sock.recv(4096)):
-            raise BenchError("the server has closed the connection")
-        reader.feed(data)
+    if (reply := next(replies_from(sock), None)) is None:
+        raise BenchError("the server has closed the connection")
     # Redis 7.0 does not have CLIENT SETINFO. Libraries ignore that error.
     if isinstance(reply, Exception) and b"SETINFO" not in request:
         raise reply

@@ -17,6 +17,7 @@ from trivet_deploy.internal.bench.libraries.loads import HANDSHAKES, LIBRARIES, 
 from trivet_deploy.internal.bench.libraries.process import started
 from trivet_deploy.internal.bench.servers import running
 from trivet_deploy.internal.bench.summary import Spread
+from trivet_deploy.internal.bench.tables import figures_table, spread_text
 
 # The command line of each server by its name. The node is the first.
 Commands = Mapping[str, list[str]]
@@ -96,19 +97,13 @@ def _held_out(rows: Sequence[Row]) -> list[Row]:
 
 
 def _table(libraries: Sequence[Row], handshakes: Sequence[Row], servers: list[str]) -> Table:
-    table = Table(
-        "load",
-        title="CPU us of the server for one job or request, medians",
-        caption=f"peers: {', '.join(servers[1:])}\nratio: best peer/node; median, lowest-highest of the rounds",
-        box=None,
-        pad_edge=False,
-    )
-    for heading in ("node", "peers", "ratio"):
-        table.add_column(heading, justify="right", no_wrap=True)
     held_out = _held_out(libraries)
-    for row in libraries:
-        if row not in held_out:
-            table.add_row(*_cells(row))
+    table = figures_table(
+        ("load", "node", "peers", "ratio"),
+        (_cells(row) for row in libraries if row not in held_out),
+        "CPU us of the server for one job or request, medians",
+        f"peers: {', '.join(servers[1:])}\nratio: best peer/node; median, lowest-highest of the rounds",
+    )
     if held_out:
         table.add_row("not in the training of a tuned build:")
         for row in held_out:
@@ -123,4 +118,4 @@ def _table(libraries: Sequence[Row], handshakes: Sequence[Row], servers: list[st
 
 def _cells(row: Row) -> tuple[str, ...]:
     node, *peers = (f"{median(samples):.0f}" for samples in row.cpu_us.values())
-    return row.load, node, "/".join(peers), f"{row.ratio.median:.2f} {row.ratio.low:.2f}-{row.ratio.high:.2f}"
+    return row.load, node, "/".join(peers), spread_text(row.ratio)

@@ -10,7 +10,7 @@ from trivet_deploy.internal.bench.growth.run import Part
 from trivet_deploy.internal.bench.growth.scenes import PIPELINE_MAX
 from trivet_deploy.internal.bench.growth.stage import Player, raise_errors, with_reply
 from trivet_deploy.internal.bench.servers import Server, wait_for
-from trivet_deploy.internal.bench.subscribers import allow_files
+from trivet_wire.process.portable import raise_open_files_limit
 from trivet_wire.reply_reader import ErrorReply, Reply
 
 # An operation that handles a whole large value repeats its inner loop often enough.
@@ -26,7 +26,7 @@ def send_samples(
         player = Player(server, 1, connection)
         for scene, same in groupby(parts, lambda part: part.scene):
             data, clients = list(scene.fill(scene.size)), list(scene.clients(scene.size))
-            allow_files(len(clients) + _SPARE_FILES)
+            raise_open_files_limit(len(clients) + _SPARE_FILES)
             with player.holding(scene, data, clients):
                 for part in same:
                     _send_part(part, player, data, operations)

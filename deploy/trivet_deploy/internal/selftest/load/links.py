@@ -1,7 +1,6 @@
 """The clients' connections. A request does not wait for earlier ones: it takes a free connection or opens one."""
 
 import contextlib
-import re
 from collections import defaultdict
 from collections.abc import AsyncIterator, Sequence
 from typing import Final, cast
@@ -15,8 +14,6 @@ from trivet_wire.host.sockets import READABLE
 from trivet_wire.host.streams import Stream
 
 ABORTED: Final = "a watched key has changed"
-# The deletion of an expired key or field can name a value long after its write.
-_DELETION: Final = re.compile(rb"\r\nH?DEL(\r\n\$\d+\r\n[^\r]*)+")
 
 Request = Sequence[Argument]
 
@@ -39,10 +36,13 @@ class Link:
 
     def _check_stream(self) -> None:
         """The node is about to reply. If its process ends right after that, its replicas must get the write."""
-        for replica in self.node.server.replication.replicas.connected if self.value else ():
+        replication, value = self.node.server.replication, self.value + b","
+        for replica in replication.replicas.connected if self.value else ():
             unsent = replica.client.reply.take()
             replica.client.reply.raw(unsent)
-            if self.value + b"," in _DELETION.sub(b"", unsent):
+            # Only the first mention is the write. A later deletion or receipt can name the value again.
+            backlog, count = replication.backlog, unsent.count(value)
+            if count != 0 and (backlog is None or backlog.since(backlog.first_offset()).count(value) <= count):
                 text = f"{self.node} has not sent {self.value.decode()} to {replica.name()}"
                 self.node.world.fail(BrokenRule(f"reply before the stream: {text}"))
 
