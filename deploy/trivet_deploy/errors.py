@@ -1,9 +1,13 @@
-"""The error of the supervisor, the back ends, the faults and the local servers."""
+"""The errors that the tools share."""
 
 import sys
 
 
-class LocalServerError(Exception):
+class ExplainedError(Exception):
+    """The message tells the user the cause, so a command shows it without a traceback."""
+
+
+class LocalServerError(ExplainedError):
     """The local servers cannot do what you asked. The message says why, and what helps."""
 
 

@@ -4,6 +4,7 @@ The page does not quote `--help`, whose layout depends on the terminal and the v
 """
 
 import inspect
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -17,6 +18,9 @@ _INTRODUCTION: Final = """# Command line
 
 These are the commands of `trivet`. Each one explains itself with `--help`, and `make docs` writes this page from the
 same texts. `trivet --version` shows the version, and whether the build is compiled or interpreted."""
+_SHARED: Final = "## Shared options\n\nThese options mean the same in each command that links here."
+# An option is explained only once if at least this many commands have it with the same default and meaning.
+_SHARED_FROM: Final = 4
 
 
 def command_line_page() -> str:
@@ -27,32 +31,51 @@ def command_line_page() -> str:
         for task, commands in _TASKS.items()
         for place, (name, _, line) in enumerate(commands)
     ]
-    return "\n\n".join([_INTRODUCTION, "\n".join(index), *_subcommands("trivet", trivet)]) + "\n"
+    commands = dict(_subcommands("trivet", trivet))
+    uses = Counter(_row(option) for command in commands.values() for option in _options(command))
+    shared = [row for row, count in uses.items() if count >= _SHARED_FROM]
+    sections = [part for path, command in commands.items() for part in _section(path, command, shared)]
+    return "\n\n".join([_INTRODUCTION, "\n".join(index), _SHARED, _table(shared), *sections]) + "\n"
 
 
-def _subcommands(path: str, group: click.Command) -> Iterator[str]:
+def _subcommands(path: str, group: click.Command) -> Iterator[tuple[str, click.Command]]:
     if not isinstance(group, click.Group):
         return
     context = click.Context(group)
     for name in group.list_commands(context):
         command = group.get_command(context, name)
         if command is not None and not command.hidden:
-            yield from _section(f"{path} {name}", command)
+            yield f"{path} {name}", command
             yield from _subcommands(f"{path} {name}", command)
 
 
-def _section(path: str, command: click.Command) -> Iterator[str]:
+def _options(command: click.Command) -> list[click.Option]:
+    return [each for each in command.params if isinstance(each, click.Option) and not each.hidden]
+
+
+def _section(path: str, command: click.Command, shared: list[str]) -> Iterator[str]:
     yield f"{'#' * len(path.split())} {path}"
-    options = [each for each in command.params if isinstance(each, click.Option) and not each.hidden]
-    words = [path, *(["[OPTIONS]"] if options else [])]
-    words += [_argument(each) for each in command.params if isinstance(each, click.Argument)]
-    yield f"`{' '.join(words)}{' COMMAND' if isinstance(command, click.Group) else ''}`"
+    options = _options(command)
+    arguments = [_argument(each) for each in command.params if isinstance(each, click.Argument)]
+    if isinstance(command, click.Group):
+        arguments.append("COMMAND")
+    # Without arguments, this line would only repeat the heading.
+    if arguments:
+        yield f"`{' '.join([path, *(['[OPTIONS]'] if options else []), *arguments])}`"
     for text in filter(None, (command.help, command.epilog)):
         for paragraph in inspect.cleandoc(text).split("\n\n"):
             # This mark tells click to keep the lines of a paragraph.
             yield f"```{paragraph[1:]}\n```" if paragraph.startswith("\b") else paragraph
-    if options:
-        yield "\n".join(["| option | default | meaning |", "| --- | --- | --- |", *map(_row, options)])
+    rows = [row for row in map(_row, options) if row not in shared]
+    names = ", ".join(f"`{each.opts[0]}`" for each in options if _row(each) in shared)
+    if rows:
+        yield _table([*rows, f"| {names} |  | See the [shared options](#shared-options). |"] if names else rows)
+    elif names:
+        yield f"It takes these [shared options](#shared-options): {names}."
+
+
+def _table(rows: list[str]) -> str:
+    return "\n".join(["| option | default | meaning |", "| --- | --- | --- |", *rows])
 
 
 def _argument(argument: click.Argument) -> str:

@@ -1,5 +1,6 @@
 """Write docs/settings.md: `make docs`. Names and defaults come from the servers, meanings from settings.toml."""
 
+import textwrap
 import tomllib
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -66,6 +67,14 @@ def _sentinel_parts(meanings: Mapping[str, dict[str, str]], of_nodes: dict[str, 
     _check(process_options.GLOBAL_DIRECTIVES, meanings["global"])
     group, defaults, of_process = Settings(quorum=1), _process_defaults(), of_nodes | meanings["process"]
     names = [*process_options._OPTIONS, *process_options._FIELDS, *process_options._TLS_FIELDS]
+    # The tables for nodes explain these already.
+    as_for_nodes = [
+        name
+        for name in names
+        if name not in meanings["process"]
+        and name not in _GLOBAL_OPTIONS
+        and _code(defaults[name]) == _code(SETTINGS[name].kind.show(SETTINGS[name].default))
+    ]
     warned = " and ".join(f"`{name}` ({reason})" for name, reason in WITHOUT_EFFECT.items())
     return [
         "## Sentinels",
@@ -82,8 +91,12 @@ def _sentinel_parts(meanings: Mapping[str, dict[str, str]], of_nodes: dict[str, 
         ),
         "### For its process",
         _table(
-            [_code(name), _code(defaults[name]), yes_no(name in _GLOBAL_OPTIONS), of_process[name]] for name in names
+            [_code(name), _code(defaults[name]), yes_no(name in _GLOBAL_OPTIONS), of_process[name]]
+            for name in names
+            if name not in as_for_nodes
         ),
+        "These have the same meaning and default as for a [node](#nodes), but a running sentinel cannot change them:",
+        textwrap.fill(", ".join(map(_code, as_for_nodes)) + ".", 120, break_on_hyphens=False),
         f"A sentinel accepts the other settings of nodes without effect.\nIt warns about {warned}.",
     ]
 
@@ -107,7 +120,7 @@ def _code(value: object) -> str:
         value = yes_no(value)
     elif isinstance(value, list | dict):
         value = " ".join(value)
-    return "" if value == "" else f"`{value}`"
+    return "" if value in ("", None) else f"`{value}`"
 
 
 def _table(rows: Iterable[Sequence[str]]) -> str:

@@ -15,6 +15,7 @@ from trivet_deploy.servers.launcher.folders import config_path
 from trivet_deploy.servers.launcher.sync_files import state_paths
 from trivet_deploy.servers.supervisor.processes import kill_all
 from trivet_wire.addresses import Address
+from trivet_wire.host.disk import temporary_path
 
 pytestmark = pytest.mark.long
 
@@ -107,6 +108,9 @@ def test_a_copy_of_idle_or_crashed_servers_starts(site, tmp_path, layout, option
     site.call(primary(site), "SET", "key", "kept")
     shutil.copytree(site.folder, tmp_path / "idle" / "cluster")
     crash(site)
+    # A node that is killed while it saves its state leaves the unfinished file.
+    state_path = next(site.folder.rglob("append*.in-sync"))
+    temporary_path(state_path, 1).touch()
     shutil.copytree(site.folder, tmp_path / "crashed" / "cluster")
     for name in ("idle", "crashed"):
         with contextlib.closing(Site(tmp_path / name)) as copy:

@@ -5,7 +5,6 @@ other commands (click, rich, docker), which would cost the server start-up time 
 """
 
 import gc
-import importlib
 import io
 import os
 import signal
@@ -78,17 +77,19 @@ def main(argv: Sequence[str] | None = None) -> int:
             from trivet_proxy.system.process import main as proxy  # noqa: PLC0415
 
         return proxy(arguments[1:])
-    from trivet_wire.process.title import hide_password  # noqa: PLC0415
+    if any(argument.startswith("--password") for argument in arguments):
+        from trivet_wire.process.title import hide_password  # noqa: PLC0415
 
-    # The next import takes time, and ps shows the password until then.
-    hide_password(arguments)
+        # The next import takes time, and ps shows the password until then.
+        hide_password(arguments)
+    with _without_collections():
+        from trivet_deploy.cli.group import load_command, trivet  # noqa: PLC0415
+
+        load_command(arguments[0] if arguments else "")
+        # Otherwise each full collection would visit all modules, and so would those at the exit.
+        gc.freeze()
     if arguments[:1] in (["backup"], ["restore"]):
-        with _without_collections():
-            importlib.import_module("trivet_deploy.cli.backup")
-            # Otherwise each batch of keys would cause collections, which also visit all modules again and again.
-            gc.freeze()
-            gc.set_threshold(_OBJECTS_PER_COLLECTION)
-    from trivet_deploy.cli.group import trivet  # noqa: PLC0415
-
+        # Otherwise each batch of keys would cause collections.
+        gc.set_threshold(_OBJECTS_PER_COLLECTION)
     trivet(arguments, prog_name="trivet")
     return 0

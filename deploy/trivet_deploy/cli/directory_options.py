@@ -7,15 +7,10 @@ from typing import Any, TypeVar
 
 import click
 
-from trivet_client import ConnectionRejected
-from trivet_deploy.admin.cluster.formation import NotReady
-from trivet_deploy.errors import LocalServerError
-from trivet_deploy.model.settings import PlanError
-from trivet_deploy.servers.launcher.known import NotFound, find_temporary
-from trivet_deploy.servers.launcher.lifecycle import LaunchError, StopError
-from trivet_deploy.servers.launcher.state import StateError
+from trivet_deploy.errors import ExplainedError
+from trivet_deploy.servers.launcher.known import find_temporary
 from trivet_deploy.servers.launcher.temporary import NAMING_ADVICE
-from trivet_wire.connection import ErrorReply
+from trivet_wire.reply_reader import ErrorReply
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -41,12 +36,16 @@ def errors_shown() -> Iterator[None]:
     """Print the launcher's errors without a traceback. The exit status is 1."""
     try:
         yield
-    except (PlanError, LaunchError, StopError, StateError, NotFound, NotReady, LocalServerError) as error:
+    except ExplainedError as error:
         raise click.ClickException(str(error)) from error
-    except (ErrorReply, ConnectionRejected) as error:
-        raise click.ClickException(f"a server has refused a command: {error}") from error
     except BrokenPipeError:
         raise
     except OSError as error:
         place = f"{error.filename}: " if error.filename else ""
         raise click.ClickException(f"{place}{error.strerror or error}") from error
+    except Exception as error:
+        from trivet_client import ConnectionRejected  # noqa: PLC0415 (a command that asks no server needs no client)
+
+        if isinstance(error, ErrorReply | ConnectionRejected):
+            raise click.ClickException(f"a server has refused a command: {error}") from error
+        raise

@@ -1,17 +1,16 @@
 """The commands of `trivet` that click parses.
 
-Each command is imported when it is called, so that `trivet up` starts fast.
+Each command is imported when it is called, because imports are most of the time of a short command. So commands
+share a module only if they need the same packages.
 """
 
 import importlib
 from collections.abc import Callable
-from importlib.metadata import version
 from typing import Any
 
 import click
 
 from trivet_deploy.cli import refusal_on_windows
-from trivet_wire.build import build_text
 
 # For each task: the name of a command, its module and function in this package, and its line in `trivet --help`.
 # The servers have no function, because main() starts them without click.
@@ -21,8 +20,8 @@ _TASKS: dict[str, list[tuple[str, str | None, str]]] = {
         ("up", "up:up", "Start a whole cluster, or its processes that have died."),
         ("status", "status:status", "Show the roles and states of a cluster's servers."),
         ("cli", "prompt:prompt", "Open a prompt that follows redirections."),
-        ("list", "status:list_command", "Show the clusters on this machine."),
-        ("down", "status:down", "Stop a cluster that `trivet up` started."),
+        ("list", "listing:list_command", "Show the clusters on this machine."),
+        ("down", "down:down", "Stop a cluster that `trivet up` started."),
     ],
     "Break that cluster by hand": [
         ("kill", "control:kill", "End a server at once, as in a crash."),
@@ -70,6 +69,15 @@ def is_command(name: str) -> bool:
     return name in _FUNCTIONS
 
 
+def load_command(name: str) -> click.Command | None:
+    """Import a command. Return None if click has none of this name on this system."""
+    if (function := _FUNCTIONS.get(name)) is None or refusal_on_windows(name):
+        return None
+    module, _, attribute = function.partition(":")
+    command: click.Command = getattr(importlib.import_module(f"trivet_deploy.cli.{module}"), attribute)
+    return command
+
+
 class _LazyGroup(click.Group):
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(_FUNCTIONS)
@@ -77,11 +85,7 @@ class _LazyGroup(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name in _MEANT and not ctx.resilient_parsing:
             ctx.fail(f"No such command '{cmd_name}'. To {cmd_name} a cluster, run `trivet {_MEANT[cmd_name]}`.")
-        if (function := _FUNCTIONS.get(cmd_name)) is None or refusal_on_windows(cmd_name):
-            return None
-        module, _, attribute = function.partition(":")
-        command: click.Command = getattr(importlib.import_module(f"trivet_deploy.cli.{module}"), attribute)
-        return command
+        return load_command(cmd_name)
 
     def invoke(self, ctx: click.Context) -> Any:
         try:
@@ -102,7 +106,10 @@ class _LazyGroup(click.Group):
 
 def _print_version(ctx: click.Context, _parameter: click.Parameter, wanted: bool) -> None:
     if wanted:
+        from importlib.metadata import version  # noqa: PLC0415 (it is as slow to import as click)
+
         from trivet_node.persistence.crc64 import slow_checksums_notice  # noqa: PLC0415 (most commands need no node)
+        from trivet_wire.build import build_text  # noqa: PLC0415 (it loads the largest library of a compiled build)
 
         click.echo(f"trivet {version('trivet')} {build_text()}")
         if notice := slow_checksums_notice():

@@ -14,6 +14,7 @@ from trivet_deploy.model.health import RULES
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.launcher.certificates import client_context
 from trivet_deploy.servers.launcher.known import KnownCluster, NotFound, find, known_clusters
+from trivet_deploy.servers.launcher.login import login_of
 from trivet_deploy.servers.launcher.plan import ServerPlan
 from trivet_wire.addresses import Address
 
@@ -39,7 +40,7 @@ def target_options(command: Callable[..., None]) -> Callable[..., None]:
 def ignore_option(command: Callable[..., None]) -> Callable[..., None]:
     """Add `ignored`, the names of health rules, to a command line."""
     names = click.Choice([rule.name for rule in RULES])
-    text = "Leave out a health rule, such as one-host. Can be repeated."
+    text = "Leave out a health rule, such as one-host. Repeatable."
     return click.option("--ignore", "ignored", multiple=True, type=names, metavar="RULE", help=text)(command)
 
 
@@ -51,7 +52,7 @@ def choose_target(*, server: str | None, port: int | None, folder: Path | None, 
     if server is None:
         cluster = find_cluster(port, folder, connection["tls"])
         plan = cluster.state.plan
-        return _target_in(cluster, (*plan.nodes, *plan.sentinels), plan.options.client_options())
+        return _target_in(cluster, (*plan.nodes, *plan.sentinels), login_of(plan))
     return target_at(address_of(server), client_options(**connection))
 
 

@@ -421,7 +421,6 @@ async def _wait_and_show(cluster: UpCluster, detach: bool, needs_all: bool) -> N
     if detach and missing.is_serious():
         raise _Incomplete("the other servers run, but the slots of added nodes are not served")
     if not detach:
-        echo("press Ctrl-C to stop it")
         await _show_events(cluster)
 
 
@@ -430,7 +429,8 @@ async def _show_events(cluster: UpCluster) -> None:
     writer = EventWriter(echo)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(writer.run)
-        nursery.start_soon(observe, watched_of(cluster.plan), writer)
+        await nursery.start(observe, watched_of(cluster.plan), writer)
+        echo("press Ctrl-C to stop it")
         await watch(cluster, writer.add_now)
         nursery.cancel_scope.cancel()
 

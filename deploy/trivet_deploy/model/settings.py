@@ -9,6 +9,7 @@ from typing import Final
 
 import attrs
 
+from trivet_deploy.errors import ExplainedError
 from trivet_deploy.model.info import ASYNC, SYNC
 from trivet_wire.addresses import Address
 from trivet_wire.config_text import Line
@@ -20,7 +21,7 @@ Settings = dict[str, str | int]
 APPENDFSYNC: Final = {SYNC: "always", ASYNC: "everysec"}
 
 
-class PlanError(ValueError):
+class PlanError(ExplainedError, ValueError):
     """There can be no such cluster. The message contains the reason."""
 
 

@@ -46,11 +46,7 @@ def test_a_failover_can_be_followed(tmp_path):
         wait_until(lambda: shows(events, r"(\+switch-master.*){3}"), 30, "all sentinels know the new primary")
         named = re.findall(r"^\| `(\+[a-z-]+)` \|", TOUR, flags=re.MULTILINE)
         assert len(named) == 6
-        if shows(events, r"\+promoted-slave"):
-            wait_until(lambda: shows(durations, r"took \d+ ms: \+sdown=0 "), 30, "the leader writes the durations")
-        else:
-            # The replica was quicker than the election.
-            del named[2:5]
+        wait_until(lambda: shows(durations, r"took \d+ ms: \+sdown=0 "), 30, "the leader writes the durations")
         # The leader's events come in this order. Those of other sentinels can be anywhere in between.
         assert shows(events, ".*".join(map(re.escape, named))), shell.run(events)
         # On a busy machine, a server can miss a timeout, and then `trivet status` fails.

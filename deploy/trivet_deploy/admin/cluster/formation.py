@@ -39,6 +39,7 @@ from trivet_deploy.admin.queries.sampling import (
     internal_address,
     meeting_addresses,
 )
+from trivet_deploy.errors import ExplainedError
 from trivet_deploy.meter import Meter
 from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
@@ -67,7 +68,7 @@ _LINE_INTERVAL_S: Final = 1.0
 _TRANSFER_AFTER_S: Final = 1.0
 
 
-class NotReady(Exception):
+class NotReady(ExplainedError):
     """The cluster was not ready in time. The message contains the problem of each server."""
 
 

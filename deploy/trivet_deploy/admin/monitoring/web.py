@@ -104,26 +104,38 @@ class Site:
         """Answer one request."""
         connection = h11.Connection(h11.SERVER)
         try:
-            is_trusted = self._is_public or is_loopback(stream.socket.getpeername()[0])
-            with trio.fail_after(_REQUEST_TIMEOUT_S):
-                request = await _receive_request(connection, stream)
-            is_open = is_trusted or request.target.partition(b"?")[0] == b"/metrics"
-            page = await self._answer_or_fail(request) if is_open else _CLOSED
+            page = await self._page_for(connection, stream)
             headers = {"Content-Type": page.content_type, "Content-Length": str(len(page.body)), "Connection": "close"}
             response = h11.Response(status_code=page.status, headers=list(headers.items()))
             for event in (response, h11.Data(page.body), h11.EndOfMessage()):
                 await stream.send_all(connection.send(event) or b"")
-        except (OSError, h11.ProtocolError, trio.BrokenResourceError, trio.TooSlowError):
-            # The client is gone, or does not speak HTTP.
+            # The client may still be sending. Closing with unread data would reset the connection, and lose the page.
+            await stream.send_eof()
+            with trio.move_on_after(_REQUEST_TIMEOUT_S):
+                async for _ in stream:
+                    pass
+        except (OSError, h11.LocalProtocolError, trio.BrokenResourceError):
+            # The client is gone, or has sent HEAD, whose response ends with the headers.
             pass
         finally:
             await trio.aclose_forcefully(stream)
 
-    async def _answer_or_fail(self, request: h11.Request) -> Page:
-        """Return the page, or the status 500. An error must not end the exporter: the next request can succeed."""
+    async def _page_for(self, connection: h11.Connection, stream: trio.SocketStream) -> Page:
+        """Receive a request, and return its page or an error page."""
+        is_trusted = self._is_public or is_loopback(stream.socket.getpeername()[0])
+        try:
+            with trio.fail_after(_REQUEST_TIMEOUT_S):
+                request = await _receive_request(connection, stream)
+        except h11.RemoteProtocolError as error:
+            return Page(b"the request is too large or not valid\n", "text/plain", error.error_status_hint)
+        except trio.TooSlowError:
+            return Page(b"the request has not arrived in time\n", "text/plain", 408)
+        if not is_trusted and request.target.partition(b"?")[0] != b"/metrics":
+            return _CLOSED
         try:
             return await self._answer(request)
         except Exception:
+            # An error must not end the exporter: the next request can succeed.
             _LOG.exception("Failed to answer the request for %r", request.target)
             return _FAILED
 

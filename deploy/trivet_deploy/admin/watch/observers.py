@@ -25,6 +25,8 @@ from trivet_wire.reply_parsing import as_dict
 from trivet_wire.units import MS_PER_S
 
 _POLL_INTERVAL_S: Final = 0.2
+# The longest wait for a sentinel that hangs.
+_SUBSCRIBING_S: Final = 3.0
 _LATEST_FAILOVERS: Final = 4
 # Sorts steps of the same millisecond.
 _SAME_MOMENT_S: Final = 0.00001
@@ -54,28 +56,48 @@ class Watched:
         }
 
 
-async def observe(watched: Watched, writer: EventWriter) -> None:
-    """Pass all events to `writer` until cancelled."""
+async def observe(
+    watched: Watched, writer: EventWriter, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+) -> None:
+    """Pass all events to `writer` until cancelled. The task has started when it would miss no failover."""
     names = watched.names()
     async with trio.open_nursery() as nursery:
         if watched.sentinels:
             sentences = SentinelSentences(names, len(watched.sentinels))
-            for name, address in watched.sentinels:
-                nursery.start_soon(_observe_sentinel, name, address, watched.options, sentences, writer)
+            attempts = [trio.Event() for _ in watched.sentinels]
+            for sentinel, attempted in zip(watched.sentinels, attempts, strict=True):
+                nursery.start_soon(_observe_sentinel, sentinel, watched.options, sentences, writer, attempted)
+            with trio.move_on_after(_SUBSCRIBING_S):
+                for attempted in attempts:
+                    await attempted.wait()
+            task_status.started()
         else:
+            task_status.started()
             async with server_connections(watched.nodes, watched.options) as servers, trio.open_nursery() as polls:
                 for server in servers:
                     polls.start_soon(_observe_node, server, names, writer)
 
 
 async def _observe_sentinel(
-    name: str, address: Address, options: Options, sentences: SentinelSentences, writer: EventWriter
+    server: tuple[str, Address],
+    options: Options,
+    sentences: SentinelSentences,
+    writer: EventWriter,
+    attempted: trio.Event,
 ) -> None:
+    name, address = server
+    refusals = _Refusals(name, writer)
+
+    def note_attempt(error: Exception | None) -> None:
+        attempted.set()
+        if error is not None:
+            refusals.note(error)
+
     def handle(sentinel: str, event: str, text: str) -> None:
         sentences.note_vote(sentinel, event, text)
         writer.add(time.time(), lambda: sentences.sentence(sentinel, event, text))
 
-    await subscribe_to_events(name, address, handle, options, _Refusals(name, writer).note)
+    await subscribe_to_events(name, address, handle, options, note_attempt)
 
 
 class _Refusals:

@@ -20,21 +20,27 @@ async def subscribe_to_events(
     address: Address,
     on_event: OnEvent,
     options: Options,
-    on_failure: Callable[[Exception], object] = lambda _: None,
+    on_attempt: Callable[[Exception | None], object] = lambda _: None,
 ) -> None:
-    """Pass all events of one sentinel to `on_event`, until cancelled. Reconnect if the connection breaks."""
+    """Pass all events of one sentinel to `on_event`, until cancelled. Reconnect if the connection breaks.
+
+    `on_attempt` gets each failure, and None whenever the subscription has begun.
+    """
     while True:
         try:
-            await _receive_events(name, address, on_event, options)
+            await _receive_events(name, address, on_event, options, lambda: on_attempt(None))
         except (ErrorReply, ConnectionRejected, *UNREACHABLE) as error:
-            on_failure(error)
+            on_attempt(error)
             await trio.sleep(_RETRY_INTERVAL_S)
 
 
-async def _receive_events(name: str, address: Address, on_event: OnEvent, options: Options) -> None:
+async def _receive_events(
+    name: str, address: Address, on_event: OnEvent, options: Options, on_begin: Callable[[], object]
+) -> None:
     connection = await open_connection(options.remap(address), options)
     try:
         checked(await connection.call("PSUBSCRIBE", "*"))
+        on_begin()
         while True:
             # pmessage, pattern, channel, payload
             _, _, channel, payload = await connection.receive()

@@ -12,6 +12,7 @@ folders             the configuration file of each server
 certificates        the certificates of `trivet up --tls`
 sync_files          the state files of synchronous replication in a stopped cluster
 plan                the folders, configuration files and options of all processes; no I/O
+login               the options for connections to them
 ports               chooses their ports
 state               the file with the plan and the processes of a cluster
 watching            the servers of a plan, for `trivet watch`

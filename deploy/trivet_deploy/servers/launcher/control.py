@@ -18,6 +18,7 @@ from trivet_deploy.servers.launcher import members, temporary
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.known import KnownCluster, TemporaryCluster
 from trivet_deploy.servers.launcher.lifecycle import StopError, launch, stop
+from trivet_deploy.servers.launcher.login import login_of
 from trivet_deploy.servers.launcher.plan import AddedNode, ClusterPlan, ServerPlan
 from trivet_deploy.servers.supervisor.port_holders import holder_of
 from trivet_deploy.servers.supervisor.processes import ProcessId, identify
@@ -90,7 +91,7 @@ async def find_primary(plan: ClusterPlan, key: str) -> ServerPlan:
         # While it is paused or dead, no other node could name it.
         return plan.nodes[0]
     servers = [(node.name, node.address) for node in (*plan.nodes, *plan.added)]
-    async with server_connections(servers, plan.options.client_options()) as nodes:
+    async with server_connections(servers, login_of(plan)) as nodes:
         for node in nodes:
             try:
                 sample = await ask_node(node, "replication")
@@ -171,7 +172,7 @@ async def _process_of(node: ServerPlan, state: state_file.ClusterState) -> Proce
     # Only the node's own answer shows that this is its process.
     if was_paused:
         process.resume()
-    async with server_connections([(node.name, node.address)], plan.options.client_options()) as [server]:
+    async with server_connections([(node.name, node.address)], login_of(plan)) as [server]:
         with contextlib.suppress(ErrorReply, ConnectionRejected, *UNREACHABLE):
             pid = info_fields(await server.call("INFO", "server")).get("process_id")
             if pid == str(holder.pid) and await server.call("CLUSTER", "MYID") == node.id.encode():

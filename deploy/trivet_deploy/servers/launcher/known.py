@@ -13,7 +13,7 @@ from pathlib import Path
 
 import attrs
 
-from trivet_deploy.errors import LocalServerError
+from trivet_deploy.errors import ExplainedError, LocalServerError
 from trivet_deploy.servers.launcher import members, temporary
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.ports import FIRST_PORT
@@ -22,7 +22,7 @@ from trivet_deploy.servers.supervisor.processes import ProcessId
 from trivet_wire.process.portable import IS_WINDOWS
 
 
-class NotFound(Exception):
+class NotFound(ExplainedError):
     """There is no such cluster, or the choice is not clear. The message says what to do."""
 
 

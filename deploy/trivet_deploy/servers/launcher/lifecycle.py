@@ -30,6 +30,7 @@ from trivet_deploy.admin.cluster.formation import (
     wait_until_ready,
 )
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe, server_connections
+from trivet_deploy.errors import ExplainedError
 from trivet_deploy.meter import Meter
 from trivet_deploy.model.info import SYNC
 from trivet_deploy.network import LOOPBACK, can_listen
@@ -40,6 +41,7 @@ from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.certificates import NoCertificates, make_certificates
 from trivet_deploy.servers.launcher.folders import config_path, saved_mode, write_configuration
 from trivet_deploy.servers.launcher.known import remember
+from trivet_deploy.servers.launcher.login import login_of
 from trivet_deploy.servers.launcher.plan import (
     CERTIFICATE_FOLDER,
     AddedNode,
@@ -67,13 +69,14 @@ _READY_TIMEOUT_S = 30.0
 # If a server cannot start, the others may never get ready.
 _REST_READY_TIMEOUT_S = 10.0
 _POLL_INTERVAL_S = 0.2
+_POLL_INTERVAL_PER_PROCESS_S = 0.02
 
 
-class LaunchError(Exception):
+class LaunchError(ExplainedError):
     """The cluster cannot start or has failed. The message names the port or process."""
 
 
-class StopError(Exception):
+class StopError(ExplainedError):
     """Servers had to be killed, or still run. The message names them."""
 
 
@@ -188,7 +191,7 @@ async def _wait_for_loads(plan: ClusterPlan, nodes: dict[str, ProcessId]) -> Non
     layout = attrs.evolve(_layout_of(plan), sentinels=())
 
     async def cancel_at_end(process: ProcessId, scope: trio.CancelScope) -> None:
-        await process.ended(len(nodes))
+        await _wait_for_end(process, len(nodes))
         scope.cancel()
 
     for member in (each for each in layout.members if each.name in nodes):
@@ -285,7 +288,7 @@ async def _switch_mode(cluster: UpCluster, added: list[Address]) -> None:
 
     folder, plan = cluster.folder.resolve(), cluster.plan
     nodes = [*(node.address for node in plan.nodes), *added]
-    servers = view.ClusterConnections(nodes[0], plan.options.client_options(), echo)
+    servers = view.ClusterConnections(nodes[0], login_of(plan), echo)
     try:
         if not cluster.mode and (obstacle := await replication_mode.obstacle_to_default(servers, nodes)):
             echo(obstacle)
@@ -305,7 +308,7 @@ async def _switch_mode(cluster: UpCluster, added: list[Address]) -> None:
 
 
 async def _answers(node: AddedNode, plan: ClusterPlan) -> bool:
-    async with server_connections([(node.name, node.address)], plan.options.client_options()) as [server]:
+    async with server_connections([(node.name, node.address)], login_of(plan)) as [server]:
         try:
             await server.call_all([("PING",)])
         except (ConnectionRejected, *UNREACHABLE):
@@ -381,7 +384,7 @@ async def _ask_about_shutdown(plan: ClusterPlan, name: str) -> Answer:
     nodes = [(name, node.address) for node in plan.own_nodes if node.name == name]
     if not nodes:
         return Answer.NONE
-    async with server_connections(nodes, plan.options.client_options()) as [node]:
+    async with server_connections(nodes, login_of(plan)) as [node]:
         try:
             info = info_fields(await node.call("INFO"))
         except (ErrorReply, ConnectionRejected, *UNREACHABLE):
@@ -438,9 +441,15 @@ def _programs(folder: Path, plan: ClusterPlan, servers: Iterable[ServerPlan]) ->
     return list(map(TrivetBackend().program, specs))
 
 
+async def _wait_for_end(process: ProcessId, watched: int) -> None:
+    """If the caller watches many processes, look at each one less often."""
+    while process.is_running():  # noqa: ASYNC110 (there is no portable event)
+        await trio.sleep(max(_POLL_INTERVAL_S, _POLL_INTERVAL_PER_PROCESS_S * watched))
+
+
 async def _end_of(cluster: UpCluster, process: ProcessId) -> str:
     """Wait for the end of a process, and return the reason."""
-    await process.ended(len(cluster.processes))
+    await _wait_for_end(process, len(cluster.processes))
     return how_it_ended(process.pid)
 
 
@@ -450,7 +459,7 @@ def _layout_of(plan: ClusterPlan) -> Roster:
         tuple(Member(node.name, node.address, node.primary) for node in plan.nodes),
         tuple((sentinel.name, sentinel.address) for sentinel in plan.sentinels),
         plan.shape.is_cluster,
-        plan.options.client_options(),
+        login_of(plan),
         may_have_moved=False,
         progress=Progress(partial(echo, err=True), meter=Meter(Terminal(stderr=True))),
         proxies=tuple((proxy.name, proxy.address) for proxy in plan.proxies),

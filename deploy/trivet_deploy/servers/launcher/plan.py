@@ -11,7 +11,6 @@ from typing import Any
 import attrs
 import msgspec
 
-from trivet_client import Options as ClientOptions
 from trivet_deploy.model.info import SENTINELS_MIN
 from trivet_deploy.model.settings import Configuration, PlanError, Purpose, Shape
 from trivet_deploy.network import LOOPBACK
@@ -70,10 +69,6 @@ class Options:
     def is_reachable(self) -> bool:
         """Whether other machines can connect to the servers."""
         return not all(map(is_loopback, self.bind.split()))
-
-    def client_options(self) -> ClientOptions:
-        """Return the options for connections to the ports without TLS."""
-        return ClientOptions(password=self.password or None)
 
 
 @attrs.frozen

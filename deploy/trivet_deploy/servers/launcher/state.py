@@ -10,6 +10,7 @@ from typing import Any
 
 import attrs
 
+from trivet_deploy.errors import ExplainedError
 from trivet_deploy.servers.launcher import renames
 from trivet_deploy.servers.launcher.plan import ClusterPlan, Options, plan_from_document
 from trivet_deploy.servers.supervisor.processes import ProcessId
@@ -20,7 +21,7 @@ _FILE_NAME = "cluster.json"
 _VERSION = 2
 
 
-class StateError(Exception):
+class StateError(ExplainedError):
     """The state file is unusable. The message contains its path."""
 
 

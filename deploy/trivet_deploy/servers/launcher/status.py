@@ -23,6 +23,7 @@ from trivet_deploy.model.info import (
     sync_state,
 )
 from trivet_deploy.model.sample import NodeSample, SentinelSample, ServerSample
+from trivet_deploy.servers.launcher.login import login_of
 from trivet_deploy.servers.launcher.plan import ClusterPlan, ServerPlan
 from trivet_deploy.servers.supervisor.port_holders import holder_of
 from trivet_deploy.servers.supervisor.processes import ProcessId, identify
@@ -69,7 +70,7 @@ async def gather(
     holders = {server.name: holder for server in others if (holder := holder_of(server.port))}
     processes = running | {name: identify(holder.pid) for name, holder in holders.items()}
     paused = {name for name, process in processes.items() if process.is_paused()}
-    async with ConnectionPool(plan.options.client_options()) as pool:
+    async with ConnectionPool(login_of(plan)) as pool:
         asked = ([server.address for server in kind if server.name not in paused] for kind in kinds)
         samples = {each.address: each for _, each in (await take_sample(pool, *asked, is_full=False)).servers}
 
@@ -95,7 +96,7 @@ async def gather(
 async def have_password(plan: ClusterPlan, running: Collection[str]) -> bool:
     """Return whether all running members and sentinels require a password, and accept that of `plan`."""
     servers = [(server.name, server.address) for server in (*plan.nodes, *plan.sentinels) if server.name in running]
-    async with server_connections(servers, plan.options.client_options()) as asked:
+    async with server_connections(servers, login_of(plan)) as asked:
         try:
             for server in asked:
                 await server.call("AUTH", plan.options.password)

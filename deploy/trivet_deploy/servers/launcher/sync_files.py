@@ -3,6 +3,7 @@
 Here all files lie side by side and no server runs, so the launcher knows what no single server can know.
 """
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,12 +14,15 @@ from trivet_deploy.servers.launcher.plan import ClusterPlan, ServerPlan, sentine
 from trivet_deploy.servers.launcher.renames import rename_all
 from trivet_node.server.synchronous.machine.identity import SavedState, encode_state, parse_state
 from trivet_wire.config_text import config_lines, file_text, lines_of, words_of
+from trivet_wire.host.disk import TEMPORARY_PREFIX
 from trivet_wire.process.linux import directory_id
 from trivet_wire.record.messages import Record, Vote, encode, parse_vote, sentinel_id
 
 
 def state_paths(folder: Path, server: ServerPlan) -> list[Path]:
-    return sorted(data_directory(folder, server).glob("*.in-sync"))
+    """Return the state files of a node, without the unfinished ones that a crash has left."""
+    paths = data_directory(folder, server).glob("*.in-sync")
+    return sorted(path for path in paths if not re.match(rf"{TEMPORARY_PREFIX}\d+\.", path.name))
 
 
 def _states(folder: Path, plan: ClusterPlan) -> dict[Path, SavedState]:

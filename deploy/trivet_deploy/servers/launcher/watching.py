@@ -1,6 +1,7 @@
 """Tells `trivet watch` which servers a plan has."""
 
 from trivet_deploy.admin.watch.observers import Watched
+from trivet_deploy.servers.launcher.login import login_of
 from trivet_deploy.servers.launcher.plan import TLS_PORT_OFFSET, ClusterPlan
 
 
@@ -9,7 +10,7 @@ def watched_of(plan: ClusterPlan) -> Watched:
     return Watched(
         [(node.name, node.address) for node in plan.nodes],
         [(sentinel.name, sentinel.address) for sentinel in plan.sentinels],
-        plan.options.client_options(),
+        login_of(plan),
         plan.options.announce,
         (0, TLS_PORT_OFFSET) if plan.options.sentinel_tls else (0,),
     )

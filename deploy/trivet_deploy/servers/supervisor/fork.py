@@ -80,12 +80,18 @@ def _guard(argv: list[str]) -> int:
 
 def _fork(program: Program, main: Main, die_with_parent: bool) -> ProcessId:
     parent = os.getpid()
-    pid = os.fork()
-    if pid:
-        return identify(pid)
+    # Until the child has reset this process's handlers, they would swallow a signal that shall end it.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGTERM, signal.SIGINT))
+    try:
+        if pid := os.fork():
+            return identify(pid)
+    finally:
+        if os.getpid() == parent:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     status = 1
     try:
         _become_independent(program, parent if die_with_parent else None)
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         status = main(list(program.argv))
     except SystemExit as error:
         status = _exit_status(error)

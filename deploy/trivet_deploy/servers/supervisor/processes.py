@@ -18,7 +18,6 @@ from pathlib import Path
 
 import attrs
 import psutil
-import trio
 
 from trivet_deploy.errors import LocalServerError
 from trivet_wire.process import linux
@@ -41,7 +40,6 @@ _LOG_END_BYTES = 4096
 _WAIT_INTERVAL_S = 0.002
 # A process can be watched for days.
 _WATCH_INTERVAL_S = 0.2
-_WATCH_INTERVAL_PER_PROCESS_S = 0.02
 
 
 @attrs.frozen
@@ -108,11 +106,6 @@ class ProcessId:
                 return False
             time.sleep(min(_WAIT_INTERVAL_S + waited_s / 20, _WATCH_INTERVAL_S))
         return True
-
-    async def ended(self, watched: int = 1) -> None:
-        """Return when the process has ended. If the caller watches many processes, look at each one less often."""
-        while self.is_running():  # noqa: ASYNC110 (there is no portable event)
-            await trio.sleep(max(_WATCH_INTERVAL_S, _WATCH_INTERVAL_PER_PROCESS_S * watched))
 
 
 def identify(pid: int) -> ProcessId:

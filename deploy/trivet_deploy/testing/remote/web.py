@@ -99,6 +99,8 @@ class _Site:
                     request, body = await _receive(connection, reader, writer)
             except h11.RemoteProtocolError as error:
                 status, answer = error.error_status_hint, {"error": str(error)}
+            except TimeoutError:
+                status, answer = 408, {"error": "the request has not arrived in time"}
             else:
                 status, answer = await self._answer(request, body, writer.transport)
             text = json.dumps(answer).encode() + b"\n"
@@ -110,6 +112,11 @@ class _Site:
             response = h11.Response(status_code=status, headers=headers, reason=HTTPStatus(status).phrase)
             for event in (response, h11.Data(text), h11.EndOfMessage()):
                 writer.write(connection.send(event) or b"")
+            # The client may still be sending. Closing with unread data would reset the connection, and lose the answer.
+            writer.write_eof()
+            async with asyncio.timeout(_REQUEST_TIMEOUT_S):
+                while await reader.read(_BODY_MAX_BYTES):
+                    pass
 
     async def _answer(self, request: h11.Request, body: bytes, client: asyncio.BaseTransport) -> tuple[int, Json]:
         method = request.method.decode()
@@ -201,14 +208,13 @@ async def _receive(
         if isinstance(event, h11.Request):
             request = event
         elif isinstance(event, h11.Data):
-            # The rest of a long body is read, too. Closing with unread data could destroy the response.
-            body = (body + event.data)[: _BODY_MAX_BYTES + 1]
+            body += event.data
+            if len(body) > _BODY_MAX_BYTES:
+                raise h11.RemoteProtocolError(f"the body has more than {_BODY_MAX_BYTES} bytes", 413)
         else:
             if connection.they_are_waiting_for_100_continue:
                 writer.write(connection.send(h11.InformationalResponse(status_code=100, headers=[])) or b"")
             connection.receive_data(await reader.read(_BODY_MAX_BYTES))
     if request is None:
         raise h11.RemoteProtocolError("the client has sent no request")
-    if len(body) > _BODY_MAX_BYTES:
-        raise h11.RemoteProtocolError(f"the body has more than {_BODY_MAX_BYTES} bytes", 413)
     return request, body

@@ -1,5 +1,6 @@
 """`trivet metrics` and `trivet top` with a cluster, with sentinels alone, and with TLS."""
 
+import http.client
 import os
 import pty
 import re
@@ -10,6 +11,7 @@ import termios
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
@@ -327,3 +329,18 @@ async def test_an_error_in_one_page_does_not_end_the_exporter(nursery: trio.Nurs
         for route in ("metrics", "", "metrics"):
             with pytest.raises(urllib.error.HTTPError, match="500"):
                 await trio.to_thread.run_sync(get, f"http://{address}/{route}")
+
+
+def test_a_bad_request_gets_a_status(tmp_path: Path) -> None:
+    """The long ones exceed the buffers of the sockets, so the client is still sending when the response leaves."""
+    with start_trivet_node(tmp_path) as node, monitoring.exporter(f"{HOST}:{node.port}") as url:
+        for method, headers, body, status in [
+            ("GET", {"Cookie": "a" * 200_000}, None, 431),
+            ("GET", {"Cookie": "a" * 20_000_000}, None, 431),
+            ("GET", {"Content-Length": "many"}, None, 400),
+            ("POST", {}, bytes(20_000_000), 405),
+            ("GET", {}, None, 200),
+        ]:
+            with closing(http.client.HTTPConnection(url.split("/")[2], timeout=20)) as connection:
+                connection.request(method, "/metrics", body, headers)
+                assert connection.getresponse().status == status

@@ -1,10 +1,12 @@
 """The `trivet` command itself."""
 
+import os
 import re
 import subprocess
 import sys
 from importlib import metadata
 from importlib.util import find_spec
+from pathlib import Path
 
 import pytest
 
@@ -82,6 +84,32 @@ print([name for name in {foreign!r} if name in sys.modules])
 """
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=30)
     assert done.stdout == "[]\n"
+
+
+SERVERS = ["trivet_node", "trivet_sentinel", "trivet_proxy"]
+CONNECTIONS = ["trivet_client", "trio", "asyncio", "ssl", "logging"]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "foreign"),
+    [
+        (["--help"], [*SERVERS, *CONNECTIONS, "rich", "attrs", "importlib.metadata"]),
+        (["--version"], [*CONNECTIONS, "rich", "attrs", "trivet_node.config"]),
+        (["cli", "--help"], [*SERVERS, *CONNECTIONS, "rich", "importlib.metadata"]),
+        (["list"], [*SERVERS, *CONNECTIONS, "importlib.metadata"]),
+        (["status", "--help"], [*SERVERS, "trivet_deploy.admin.cluster", "trivet_deploy.servers.backends"]),
+    ],
+)
+def test_a_short_command_imports_only_what_it_needs(arguments: list[str], foreign: list[str], tmp_path: Path) -> None:
+    """Imports are most of its time."""
+    code = (
+        "import atexit, sys; atexit.register(lambda: print(*sys.modules)); from trivet_deploy.cli import main; main()"
+    )
+    environment = os.environ | {"XDG_STATE_HOME": str(tmp_path)}
+    output = subprocess.check_output([sys.executable, "-c", code, *arguments], text=True, env=environment, timeout=30)
+    modules = set(output.splitlines()[-1].split())
+    assert "click" in modules
+    assert modules & set(foreign) == set()
 
 
 def test_forming_refuses_nodes_that_cannot_be_shared_out() -> None:

@@ -151,6 +151,7 @@ def test_a_bad_request_gets_its_reason_and_changes_nothing(node):
             ("POST /faults/kill", b'{"nodes": "\xff"}', 400, "JSON object"),
             ("POST /faults/kill", '{"duration_s": NaN}', 400, "JSON object"),
             ("POST /faults/kill", " " * 200_000, 413, "65536 bytes"),
+            ("POST /faults/kill", " " * 20_000_000, 413, "65536 bytes"),
             ("POST /faults/kill", {"node": node.port}, 400, "no argument 'node'"),
             ("POST /faults/kill", {"nodes": [node.port, 1]}, 400, "no server 1"),
             ("POST /faults/kill", {"nodes": []}, 400, "empty"),
@@ -180,6 +181,10 @@ def test_a_bad_request_gets_its_reason_and_changes_nothing(node):
             assert got == status and reason in answer["error"], (request, answer)
         assert (client.client_id(), client.incr("a")) == (connection, 2)
     assert node.ask("GET", "/faults") == {"faults": []}
+
+
+def test_a_client_can_finish_its_oversized_headers_and_read_the_status(node):
+    assert node.send("GET", "/faults", headers={"Cookie": "a" * 20_000_000})[0] == 431
 
 
 def test_a_body_can_come_in_chunks_as_from_node_js(node):

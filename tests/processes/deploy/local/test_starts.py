@@ -76,6 +76,10 @@ from trivet_deploy.servers.launcher import lifecycle
 interrupt_each(lifecycle, "start_all")
 interrupt_each(lifecycle, "kill_all")
 """
+SIGNAL_BEFORE_THE_SERVERS_GET_CPU = f"""{SIGNAL_WHILE_FORMING}
+import time
+os.register_at_fork(after_in_child=lambda: time.sleep(1))
+"""
 SIGNALS_WHEN_READY_AND_WHILE_STOPPING = """
 import importlib
 from trivet_deploy.servers.launcher import lifecycle
@@ -150,6 +154,11 @@ def test_a_signal_waits_for_the_end_of_a_restart(trivet, tmp_path, step):
 def test_a_failed_start_leaves_no_process(trivet, tmp_path, failure):
     cause, message = FAILURES[failure]
     assert message in trivet("up", *SMALL, before=cause, status=1)
+    assert servers_of(tmp_path) == []
+
+
+def test_a_server_ends_at_a_signal_that_comes_right_after_its_fork(trivet, tmp_path):
+    assert "Aborted" in trivet("up", *SMALL, before=SIGNAL_BEFORE_THE_SERVERS_GET_CPU, status=1)
     assert servers_of(tmp_path) == []
 
 

@@ -142,10 +142,14 @@ def test_a_killed_process_is_reported_while_the_others_continue(place: Place) ->
         output = output_when_ready(up)
         victim = f"node-{place.port}"
         os.kill(place.pids()[victim], signal.SIGKILL)
-        assert any(line.endswith(f"  {victim} has ended: killed by SIGKILL\n") for line in output)
-        wait_until(lambda: serves_everything(place.port + 1), 30.0, "the replica takes over")
+        # The failover can be over before the launcher notices the end of the process.
         successor = f"node-{place.port + 2} is the new primary, in place of {victim}"
-        assert any(line.endswith(f" s  {successor}\n") for line in iter(output.readline, ""))
+        missing = {f"{victim} has ended: killed by SIGKILL\n", f"{successor}\n"}
+        while missing:
+            line = output.readline()
+            assert line, f"the output has ended without {missing}"
+            missing.discard(line.rpartition("  ")[2])
+        wait_until(lambda: serves_everything(place.port + 1), 30.0, "the replica takes over")
         status = place.run("status")
         assert status.returncode == 1
         assert re.search(rf"{victim}\s+│ -\s+│ -\s+│ -\s+│ down", status.stdout)
