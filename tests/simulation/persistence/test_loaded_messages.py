@@ -20,3 +20,18 @@ def test_a_load_does_not_deliver_old_messages_again(prefix):
     assert node.run("DEBUG LOADAOF") == b"OK"
     assert b"old" not in subscriber.send("PING\r\n")
     world.close()
+
+
+def test_a_load_does_not_repeat_the_events_of_old_writes():
+    """An application that reacts to `del` or `set` would do all its work again."""
+    world = ScriptedWorld()
+    node = world.start()
+    node.run("CONFIG SET notify-keyspace-events KEAn")
+    node.run("SET old 1")
+    subscriber = node.connect()
+    subscriber.run("PSUBSCRIBE __key*")
+    assert node.run("DEBUG LOADAOF") == b"OK"
+    assert b"old" not in subscriber.send("PING\r\n")
+    node.run("SET fresh 1")
+    assert b"fresh" in subscriber.send("PING\r\n")
+    world.close()

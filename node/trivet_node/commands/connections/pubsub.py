@@ -6,7 +6,7 @@ the nodes of the channel's shard. Otherwise the replication stream carries both 
 
 from typing import Final
 
-from trivet_node.clients.client import PRIMARY, SUBSCRIBED, Client
+from trivet_node.clients.client import SUBSCRIBED, Client
 from trivet_node.clients.pubsub import Subscriptions
 from trivet_node.command import (
     FAST,
@@ -24,7 +24,7 @@ from trivet_node.commands.documentation import help_
 from trivet_node.server import cluster
 from trivet_node.server.connections.pubsub import confirm, deliver, deliver_to_shard, leave_subscriber_state
 from trivet_node.server.replication import bookmarks
-from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
+from trivet_node.server.state import CHECK_PAUSED, CHECK_SUSPENDED, Server
 from trivet_wire import errors
 from trivet_wire.pushes import HELLO_CHANNEL
 
@@ -74,7 +74,7 @@ def publish(server: Server, client: Client, arguments: list[bytes]) -> None:
     is_hello = arguments[1] == _HELLO
     if server.role.is_replica and not is_hello:
         bookmarks.refuse_stray_message(server, client)
-    receivers = 0 if _is_loaded(server, client) else deliver(server, arguments[1], arguments[2])
+    receivers = deliver(server, arguments[1], arguments[2])
     server.pubsub.published += 1
     if is_hello:
         server.stats.sentinel_hellos += 1
@@ -86,16 +86,11 @@ def publish(server: Server, client: Client, arguments: list[bytes]) -> None:
     client.reply.integer(receivers)
 
 
-def _is_loaded(server: Server, client: Client) -> bool:
-    """Return whether a message comes from the append-only file. Its subscribers have had it long ago."""
-    return client.id == 0 and client.flags & PRIMARY != 0 and server.checks & CHECK_LOADING != 0
-
-
 def spublish(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SPUBLISH shardchannel message."""
     if server.role.is_replica:
         bookmarks.refuse_stray_message(server, client)
-    receivers = 0 if _is_loaded(server, client) else deliver_to_shard(server, arguments[1], arguments[2])
+    receivers = deliver_to_shard(server, arguments[1], arguments[2])
     server.pubsub.published += 1
     if server.cluster is None:
         server.propagation.rewrite_as_message(arguments)

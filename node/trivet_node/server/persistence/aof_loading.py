@@ -1,6 +1,7 @@
 """Load one file of the append-only file: a snapshot, commands, or a snapshot followed by commands.
 
 Commands run as they did when they were written: nothing expires, nothing is propagated, and no client gets a reply.
+Subscribers get neither messages nor keyspace events, because they have had them long ago.
 The file has only commands that have succeeded. If one fails now, the data would differ, so loading stops.
 Only after a script has kept writes out of the file is such a command skipped, as in Redis.
 (Redis: aof.c loadSingleAppendOnlyFile.)
@@ -20,6 +21,7 @@ from trivet_node.persistence.rdb_format import MAGIC, MAGIC_COMPRESSED, MAGIC_VA
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.receipts.records import MARK
 from trivet_node.replication.writes import is_write
+from trivet_node.server.connections.notifications import update_event_classes
 from trivet_node.server.execution import receipts
 from trivet_node.server.execution.execute import report_untimed
 from trivet_node.server.monitoring.redaction import without_data
@@ -30,6 +32,7 @@ from trivet_wire import errors
 
 # Nobody reads the replies. They are dropped at this size.
 _REPLIES_MAX_BYTES: Final = 64 * 1024
+_MESSAGES: Final = ("publish", "spublish")
 
 
 class AofError(Exception):
@@ -163,6 +166,7 @@ class AofLoader:
         depth: i64 = server.call_depth
         keyspace.expire_mode = EXPIRE_WAITS
         server.call_depth = 1
+        server.event_classes = 0
         server.propagation.suspend()
         try:
             for _ in range(count):
@@ -175,6 +179,7 @@ class AofLoader:
         finally:
             keyspace.expire_mode = expire_mode
             server.call_depth = depth
+            update_event_classes(server)
             server.propagation.resume()
         return True
 
@@ -212,6 +217,8 @@ class AofLoader:
             raise AofError(f"Unknown command '{name}' reading the append only file {self.name}", is_unsupported=True)
         if not command.accepts(arguments):
             raise self._failure(command, errors.wrong_arity(command.name).decode())
+        if command.name in _MESSAGES:
+            return
         error = self._call(command, arguments)
         if error and self._delete_expired(command.keys(arguments)):
             error = self._call(command, arguments)
