@@ -109,6 +109,20 @@ def test_clients_without_tls_are_closed(server: TlsServer) -> None:
         assert client.ping()
 
 
+def test_a_full_node_names_the_reason_after_the_handshake(tmp_path: Path, certificates: Certificates) -> None:
+    """A sentinel takes this error for a sign of life. Connections that send nothing must not keep it from others."""
+    server = TlsServer("trivet", tmp_path, certificates)
+    with ExitStack() as stack:
+        stack.callback(server.process.kill)
+        first = stack.enter_context(server.client())
+        assert first.config_set("maxclients", 1)
+        silent = [stack.enter_context(socket.create_connection((HOST, server.tls_port), 10)) for _ in range(20)]
+        assert silent[0].recv(1) == b""
+        with server.client() as client, pytest.raises(redis.ConnectionError, match="max number of clients reached"):
+            client.ping()
+        assert first.ping()
+
+
 def test_a_new_certificate_is_used_without_a_restart(server: TlsServer, tmp_path: Path) -> None:
     renewed = Certificates(tmp_path / "renewed")
     for setting in ("tls-cert-file", "tls-ca-cert-file"):

@@ -45,6 +45,7 @@ from trivet_node.server.failover.patience import client_to_notify, continue_peri
 from trivet_node.server.state import CHECK_BUSY
 from trivet_node.server.synchronous.leases import grant_while_busy
 from trivet_node.shell.other_tasks import OtherTasks
+from trivet_node.shell.refusals import Refusals
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.addresses import host_and_port
 from trivet_wire.bookmarks import BUSY, encode_bookmark
@@ -139,6 +140,7 @@ class Reactor(SocketControl):
         self.is_cron_idle: bool = False
         self._listeners: dict[int, Acceptor] = {}
         self._sockets: dict[int, ClientSocket] = {}
+        self._refusals: Refusals = Refusals(self.poller)
         # The number of changes when the last burst began.
         self._dirty: i64 = 0
         self._burst_began_us: i64 = 0
@@ -188,6 +190,7 @@ class Reactor(SocketControl):
                     self._host.disk.delete(Path(listener.getsockname()))
             listener.close()
         self._listeners.clear()
+        self._refusals.close_all()
         self.close_clients()
         self.poller.close()
 
@@ -517,6 +520,7 @@ class Reactor(SocketControl):
     def _accept(self, fd: int) -> None:
         acceptor = self._listeners.get(fd)
         if acceptor is None:
+            self._refusals.resume(fd)
             return
         config = self.engine.server.config
         is_tls = isinstance(acceptor.listener, TlsListener)
@@ -538,9 +542,7 @@ class Reactor(SocketControl):
         server = self.engine.server
         refusal = connection_refusal(server, _host(address))
         if refusal:
-            with contextlib.suppress(OSError):
-                sock.send(b"-" + refusal + b"\r\n")
-            sock.close()
+            self._refusals.add(sock, refusal)
             return
         local_address = _address_text(sock.getsockname())
         # Clients on a unix socket have no address. Like Redis, show the path of the socket.
