@@ -7,6 +7,7 @@ that it has seen. A state is the set of operations that have taken effect, and t
 
 import math
 from collections.abc import Iterator, Sequence
+from enum import Enum, auto
 from typing import Final
 
 import attrs
@@ -50,6 +51,15 @@ class _SearchTooLong(Exception):
     """The search has seen too many states."""
 
 
+class _Unread(Enum):
+    """Stands for all values that no read has returned: no result depends on which of them the register has."""
+
+    VALUE = auto()
+
+
+_Value = str | int | _Unread | None
+
+
 @attrs.frozen
 class _State:
     """All operations before index `first` have taken effect, and those whose bits are set in `later`.
@@ -59,9 +69,9 @@ class _State:
 
     first: int
     later: int
-    value: str | int | None
+    value: _Value
 
-    def after(self, index: int, value: str | int | None) -> "_State":
+    def after(self, index: int, value: _Value) -> "_State":
         """Return the state when the operation `index` has taken effect."""
         first, later = self.first, self.later | 1 << (index - self.first)
         while later & 1:
@@ -76,6 +86,10 @@ class _Search:
     def __init__(self, operations: Sequence[Operation], states_max: int) -> None:
         self._operations = sorted(operations, key=lambda operation: operation.started_s)
         self._ends = [operation.acknowledged_s for operation in self._operations]
+        returned = {each.result for each in operations if each.kind == Kind.REGISTER_READ}
+        self._effects: list[_Value] = [
+            each.argument if each.argument in returned else _Unread.VALUE for each in self._operations
+        ]
         self._states_max = states_max
 
     def find_unexplained(self) -> Operation | None:
@@ -107,11 +121,14 @@ class _Search:
             if operation.kind == Kind.REGISTER_READ and operation.result == state.value:
                 # A read that fits now changes nothing, so there is no reason to try it later.
                 return [state.after(index, state.value)]
-        return [
-            state.after(index, self._operations[index].argument)
-            for index in candidates
-            if self._operations[index].kind == Kind.REGISTER_WRITE
-        ]
+        # Of the writes with one effect, try only the one that ends first. An order that begins with another of them
+        # stays valid if the two change places, because the other one may wait at least as long.
+        writes: dict[_Value, int] = {}
+        for index in sorted(candidates, key=self._ends.__getitem__):
+            if self._operations[index].kind == Kind.REGISTER_WRITE:
+                writes.setdefault(self._effects[index], index)
+        # The search takes the last state first, and the most urgent write is the best guess.
+        return [state.after(index, value) for value, index in reversed(writes.items())]
 
     def _candidates(self, state: _State) -> Iterator[int]:
         """Yield the operations that can take effect next: those that began before any other waiting one ended."""

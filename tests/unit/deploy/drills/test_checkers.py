@@ -75,7 +75,8 @@ def test_the_value_after_the_drill_belongs_to_the_history() -> None:
 
 
 def test_a_search_with_too_many_states_decides_nothing() -> None:
-    together = [write(1, 100, str(number)) for number in range(30)]
+    # Each value is read, so no two writes have the same effect.
+    together = [each for number in range(30) for each in (write(1, 100, str(number)), read(1, 100, str(number)))]
     [check] = check_registers(new_recording(operations=[*together, read(101, 102, "other")]), states_max=1000)
     assert not check.is_decided
     assert check.unexplained is None
