@@ -81,6 +81,22 @@ def test_sentinels_log_in_to_a_busy_node(simulate, mode):
     assert suspicions(system) == []
 
 
+@pytest.mark.parametrize("mode", ["async", "sync"])
+def test_links_that_sentinels_open_during_a_slow_script_are_answered_during_later_work(simulate, mode):
+    system = simulate(Deployment(mode=mode, settings={"busy-reply-threshold": 100}))
+    primary = system.nodes[0]
+    primary.slow_down(20)
+    replies = send(system, primary, ("EVAL", "for i = 1, 40 do redis.call('INCR', KEYS[1]) end", 1, KEY))
+    system.expect(lambda: logged_at(primary, "Slow script detected"), "the threshold")
+    for each in system.sentinels:
+        for connection in each.interface.connections():
+            connection.reset()
+    assert str(system.call(primary, "CLIENT", "SETNAME", "application")).startswith("BUSY")
+    system.expect(lambda: replies, "the end of the script")
+    primary.slow_down(0)
+    check_heavy_work(system, "a transaction", Random(0))
+
+
 @pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("shape", SHAPES, ids=str)
 def test_a_replica_takes_over_after_the_long_work_of_its_dead_primary(simulate, shape):

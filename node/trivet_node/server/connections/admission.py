@@ -93,7 +93,7 @@ def refusal(server: Server, client: Client, command: Command, arguments: list[by
         or (refused_as_unsaved(server, client, command, arguments) if checks & CHECK_AOF != 0 else None)
         or _refused_while_subscribed(client, command)
         or _refused_without_data(checks, flags)
-        or _refused_while_busy(server, flags)
+        or _refused_while_busy(server, command, arguments, flags)
         or _refused_to_replica(client, flags)
         or (_refused_while_suspended(server, client, command, arguments) if checks & CHECK_SUSPENDED != 0 else None)
         or (None if client.numbering is None else _refused_without_receipt(checks, client, client.numbering, flags))
@@ -308,8 +308,12 @@ def _refused_as_overtaking(client: Client, command: Command, arguments: list[byt
     return OVERTAKING if numbering.refusals.latest(keys_of(client, command, arguments)) != 0 else None
 
 
-def _refused_while_busy(server: Server, flags: i64) -> bytes | None:
+def _refused_while_busy(server: Server, command: Command, arguments: list[bytes], flags: i64) -> bytes | None:
     if server.checks & CHECK_BUSY == 0 or flags & ALLOW_BUSY != 0:
+        return None
+    if command.name == "client|setname" and arguments[2].startswith(b"sentinel-"):
+        # A sentinel names its connection only once. Without the name, the node would take it for an ordinary client
+        # after the script, too: its PINGs would wait during long work, and its orders would count as an operator's.
         return None
     return errors.busy(server.scripts.runs_function)
 
