@@ -74,8 +74,13 @@ def promote_member_early(sentinel: Sentinel, group: Group) -> None:
     if detection.count_agreeing(sentinel, group) < group.majority() or (group.failover and group.failover.promoted):
         return
     member = select_replica(sentinel, group)
-    # PINGs would wait behind the order, so a busy member would seem down.
-    if member is None or member.is_busy or _may_return_soon(sentinel, group, member):
+    # PINGs would wait behind the order, so a busy member would seem down. Such a member refuses INFO.
+    if (
+        member is None
+        or member.is_busy
+        or _lacks_fresh_info(group, member)
+        or _may_return_soon(sentinel, group, member)
+    ):
         return
     request = ("CLUSTER", "FAILOVER", "TAKEOVER") if group.cluster else ("SLAVEOF", "NO", "ONE")
     is_chosen = orders.while_chosen(group, member)
@@ -111,6 +116,10 @@ def _announce_wait(sentinel: Sentinel, group: Group) -> None:
         group.wait = wait
         log_refusals(sentinel, group)
         sentinel.log(str(wait))
+
+
+def _lacks_fresh_info(group: Group, replica: Node) -> bool:
+    return (replica.info_received_ms or 0) < (group.primary.down_since_ms or 0)
 
 
 def _may_return_soon(sentinel: Sentinel, group: Group, replica: Node) -> bool:
@@ -253,7 +262,7 @@ def _send_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> Non
     if _promotion_failed(sentinel, group, failover):
         return
     replica = failover.replica
-    if replica is not group.primary and (replica.info_received_ms or 0) < (group.primary.down_since_ms or 0):
+    if replica is not group.primary and _lacks_fresh_info(group, replica):
         # This sentinel may be cut off from both nodes. Otherwise the INFO that it has asked for arrives soon.
         sentinel.wake_at(sentinel.now_ms + INFO_RECHECK_MS)
         return
