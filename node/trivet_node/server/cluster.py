@@ -163,7 +163,10 @@ def _stays_replica(server: Server) -> bool:
 
 def apply_settings(server: Server) -> None:
     if server.cluster is not None:
-        apply_options(server.cluster.state, _present_options(server))
+        options = _present_options(server)
+        # The bus goes on listening where it has begun, even if the port from which that was derived changes.
+        options.bus_port = server.cluster.state.options.bus_port
+        apply_options(server.cluster.state, options)
         commit(server)
 
 

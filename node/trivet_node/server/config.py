@@ -1,6 +1,7 @@
 """Apply changed settings to the running engine. Drivers.config.apply() applies them to the shell.
 
-Settings that the code reads each time it needs them have no row in _EFFECTS.
+Settings that the code reads each time it needs them have no row in _EFFECTS. Nor do those of the cluster machine,
+which gets all its settings again after each change.
 """
 
 from collections.abc import Callable
@@ -29,6 +30,7 @@ def apply_settings(server: Server, attributes: list[str]) -> None:
     server.changes.report()
     for effect in dict.fromkeys([_EFFECTS[attribute] for attribute in attributes if attribute in _EFFECTS]):
         effect(server)
+    cluster.apply_settings(server)
 
 
 def apply_at_start(server: Server) -> None:
@@ -150,27 +152,8 @@ _EFFECTS: Final[dict[str, Callable[[Server], None]]] = {
     "latency_monitor_threshold": _configure_stopwatch,
     "notify_keyspace_events": notifications.update_event_classes,
     **dict.fromkeys(_ENCODING_LIMITS, _apply_encoding_limits),
-    "port": cluster.apply_settings,
-    "cluster_node_timeout": cluster.apply_settings,
-    "cluster_isolation_timeout": cluster.apply_settings,
     "cluster_secret": _apply_bus_secrets,
     "cluster_secret_previous": _apply_bus_secrets,
     "cluster_secret_required": _apply_bus_secrets,
-    "cluster_announce_ip": cluster.apply_settings,
-    "cluster_announce_port": cluster.apply_settings,
-    "cluster_announce_bus_port": cluster.apply_settings,
-    "cluster_announce_hostname": cluster.apply_settings,
-    "cluster_preferred_endpoint_type": cluster.apply_settings,
-    "external_endpoint": cluster.apply_settings,
-    "host_id": cluster.apply_settings,
-    "availability_zone": cluster.apply_settings,
-    "cluster_migration_barrier": cluster.apply_settings,
-    "cluster_require_full_coverage": cluster.apply_settings,
-    "cluster_allow_reads_when_down": cluster.apply_settings,
-    "cluster_allow_replica_migration": cluster.apply_settings,
-    "cluster_allow_pubsubshard_when_down": cluster.apply_settings,
-    "cluster_replica_no_failover": cluster.apply_settings,
-    "cluster_replica_validity_factor": cluster.apply_settings,
     "cluster_slot_stats_enabled": metrics.apply_settings,
-    "repl_ping_replica_period": cluster.apply_settings,
 }

@@ -163,6 +163,21 @@ def test_settings_reach_the_machine_at_once(owner: TestClusterNode) -> None:
     assert b"x-external-endpoint=out.example:7001" in sent.data
 
 
+def test_each_setting_of_the_cluster_applies_without_a_change_of_another(owner: TestClusterNode) -> None:
+    owner.run("CONFIG SET cluster-forget-failed-after 77")
+    assert owner.state.options.forget_failed_after_ms == 77_000
+    owner.run("CONFIG SET tls-port 7100")
+    assert owner.state.myself.metadata["tls-port"] == "7100"
+    owner.run("CONFIG SET cluster-announce-tls-port 7200")
+    assert owner.state.myself.metadata["tls-port"] == "7200"
+
+
+def test_the_bus_keeps_the_port_on_which_it_listens(owner: TestClusterNode) -> None:
+    bus_port = owner.state.myself.bus_port
+    owner.run("CONFIG SET port 7100")
+    assert (owner.state.myself.port, owner.state.myself.bus_port) == (7100, bus_port)
+
+
 def test_slots_lists_ranges_with_primaries_and_replicas_that_are_up(owner: TestClusterNode) -> None:
     replica = owner.add_node(REPLICA_ID, REPLICA, 7003)
     replica.primary_id = OTHER_ID
