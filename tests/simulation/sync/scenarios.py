@@ -63,8 +63,15 @@ def read_after_a_promotion(stage: Stage) -> None:
 
 
 def promotion_beside_a_connected_primary(stage: Stage) -> None:
+    def is_written() -> bool:
+        # An idle primary would stop asking for leases.
+        stage.read(stage.primary)
+        return stage.append(stage.replica).succeeded
+
     stage.cut([stage.primary], stage.sentinels)
-    read_after_a_promotion(stage)
+    stage.ask(stage.replica, "REPLICAOF", "NO", "ONE")
+    stage.expect(is_written, f"a write on {stage.replica}")
+    stage.read(stage.primary)
 
 
 def read_on_a_replaced_primary(stage: Stage) -> None:
