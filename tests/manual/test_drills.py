@@ -26,7 +26,7 @@ def test_the_standard_drill_gives_the_verdict_that_the_guide_shows(tmp_path):
     with Shell(tmp_path) as shell:
         output = shell.run(commands, check=False)
     assert table in output
-    assert "limit its retries" in (tmp_path / "examples/shop/drills/index.html").read_text()
+    assert "Limit timeouts and retries" in (tmp_path / "examples/shop/drills/index.html").read_text()
 
 
 @pytest.mark.release
