@@ -53,6 +53,8 @@ class Stats:
         # The rounds of the event loop that have served a socket, and their total time.
         self.bursts: i64 = 0
         self.burst_us: i64 = 0
+        # Without the time of transactions and scripts, because their commands count.
+        self.command_us: i64 = 0
         # Refusals by their reason in ACL LOG.
         self.denials: dict[str, int] = {"auth": 0, "command": 0, "key": 0, "channel": 0}
         self.error_replies: i64 = 0

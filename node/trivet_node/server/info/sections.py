@@ -80,8 +80,8 @@ def info_text(server: Server, names: list[str]) -> str:
     parts: list[str] = []
     for section in SECTIONS + [own for own in _OWN_SECTIONS if own.name in wanted]:
         if everything or section.name in wanted or ("default" in wanted and section.by_default):
-            lines = [f"{name}:{value}\r\n" for name, value in section.fields(server)]
+            fields = section.fields(server)
             # Redis lacks this section of Valkey, so only a node with TLS shows it.
-            if lines or section.name != "tls":
-                parts.append(f"# {section.title}\r\n" + "".join(lines))
+            if fields or section.name != "tls":
+                parts.append("\r\n".join([f"# {section.title}", *map(":".join, fields), ""]))
     return "\r\n".join(parts)

@@ -84,7 +84,7 @@ def _other_fields(server: Server) -> Fields:
         *zero_fields("reply_buffer_shrinks reply_buffer_expands"),
         ("eventloop_cycles", str(int(stats.bursts))),
         ("eventloop_duration_sum", str(int(stats.burst_us))),
-        ("eventloop_duration_cmd_sum", str(_command_us(server))),
+        ("eventloop_duration_cmd_sum", str(int(stats.command_us))),
         ("instantaneous_eventloop_cycles_per_sec", f"{stats.burst_rate.per_second():.0f}"),
         ("instantaneous_eventloop_duration_usec", f"{burst_us:.0f}"),
         ("acl_access_denied_auth", str(stats.denials["auth"])),
@@ -94,12 +94,6 @@ def _other_fields(server: Server) -> Fields:
         # Trivet's own.
         ("total_sentinel_hellos", str(int(stats.sentinel_hellos))),
     ]
-
-
-def _command_us(server: Server) -> int:
-    """Return the time of all commands. Transactions and scripts are left out, because their commands count."""
-    used = [each for each in server.commands_with_subcommands() if each.microseconds != 0]
-    return sum([int(each.microseconds) for each in used if each.name != "exec" and not each.is_scripting])
 
 
 def _stale_percentage(server: Server) -> float:

@@ -16,9 +16,15 @@ from trivet_node.server.state import Server
 from trivet_wire.units import US_PER_S
 
 
+def add_time(server: Server, command: Command, duration_us: i64) -> None:
+    command.microseconds += duration_us
+    if not command.runs_others:
+        server.stats.command_us += duration_us
+
+
 def record_duration(server: Server, client: Client, command: Command, arguments: list[bytes], duration_us: i64) -> None:
     """Record the duration of a command that has just run, or has just blocked its client."""
-    command.microseconds += duration_us
+    add_time(server, command, duration_us)
     stopwatch = server.stopwatch
     if client.flags & BLOCKED != 0:
         _record_on_wait(server, client, arguments, duration_us)
@@ -44,7 +50,7 @@ def record_unblocked(server: Server, wait: Wait, serving_us: i64, failed: bool) 
     if not stopwatch.is_enabled:
         return
     duration_us = wait.duration_us + serving_us
-    command.microseconds += serving_us
+    add_time(server, command, serving_us)
     if stopwatch.fills_histograms:
         command.durations.record(duration_us)
     if duration_us >= stopwatch.threshold_us:

@@ -21,7 +21,7 @@ from trivet_node.server.connections.admission import refusal
 from trivet_node.server.execution import receipts, tracking
 from trivet_node.server.execution.blocking import may_block
 from trivet_node.server.execution.execute import finish_command
-from trivet_node.server.monitoring.latency import record_unblocked
+from trivet_node.server.monitoring.latency import add_time, record_unblocked
 from trivet_node.server.search import sharing, upkeep
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.values.progress import PROGRESS
@@ -155,14 +155,14 @@ def _try_again(server: Server, wait: IndexWait) -> bool:
     elif successor is not None:
         successor.skips_reply, successor.arguments = wait.skips_reply, wait.arguments
     if wait.continues and wait.is_between_turns:
-        _count_turn(wait, command, stopwatch.finish(begin_us))
+        _count_turn(server, wait, command, stopwatch.finish(begin_us))
     _end_request(server, client)
     return wait.continues
 
 
-def _count_turn(wait: IndexWait, command: Command, duration_us: i64) -> None:
+def _count_turn(server: Server, wait: IndexWait, command: Command, duration_us: i64) -> None:
     wait.duration_us += duration_us
-    command.microseconds += duration_us
+    add_time(server, command, duration_us)
 
 
 def _run(server: Server, wait: IndexWait, command: Command, refused: bytes | None) -> None:
