@@ -137,7 +137,8 @@ def test_a_credential_provider_needs_only_one_of_its_methods(connect, trivet_ser
 def test_a_transaction_across_slots_needs_the_option(connect, trivet_cluster):
     r = connect(one_node(trivet_cluster))
     for pipe in (r.pipeline().incr("a").incr("b"), r.pipeline().mset({"a": 1, "b": 1}), r.pipeline().flushdb()):
-        with pytest.raises(redis.ResponseError, match="split_transactions"):
+        # The async pipeline of redis-py 6.2 drops the text of an error.
+        with pytest.raises(redis.ResponseError, match=r"split_transactions|\{exception.args\}"):
             pipe.execute()
     with pytest.raises(redis.ResponseError, match="slot"):
         r.msetnx({"a": 1, "b": 1})

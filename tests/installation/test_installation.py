@@ -344,8 +344,17 @@ def test_the_compiler_has_the_librt_that_the_compiled_build_allows():
 
 @pytest.mark.release
 @pytest.mark.skipif(sys.version_info >= (3, 14), reason="old versions of pytest do not run on this Python")
-def test_the_plugin_works_with_an_old_pytest_and_pluggy(folder, built):
+@pytest.mark.parametrize(
+    "options",
+    [
+        ["-pno:anyio"],
+        pytest.param(
+            [], marks=pytest.mark.xfail(strict=True, reason="httpx installs anyio, whose plugin needs pytest 7")
+        ),
+    ],
+)
+def test_the_plugin_works_with_an_old_pytest_and_pluggy(folder, built, options):
     install(folder, built["wheel"], "pytest==6.2.5", "pluggy==1.0.0")
     tests = "def test_unrelated(): assert 1 < 2\ndef test_server(trivet_server): assert trivet_server.url\n"
     (folder / "test_other.py").write_text(tests)
-    assert "2 passed" in run(folder, "venv/bin/pytest", "test_other.py")
+    assert "2 passed" in run(folder, "venv/bin/pytest", *options, "test_other.py")

@@ -72,7 +72,7 @@ def make_servers(plan, seed):
 
 
 class Stage:
-    """`client` is under test. `observer` is a plain client, which looks at the data after the run."""
+    """`client` is under test. `observer` is a plain client, which prepares data and looks at them after the run."""
 
     def __init__(self, plan, servers):
         self.plan, self.servers, self.shell = plan, servers, Shell(plan.shell)
@@ -202,7 +202,7 @@ class Stage:
         with self._connections.counting():
             async with (
                 connect(self.shell, servers, client_name=CLIENT_NAME, **options) as self.client,
-                connect(self.shell, servers) as self.observer,
+                connect(self.shell, servers, retry_lost="safe") as self.observer,
             ):
                 await self.client.refresh_topology()
                 async with servers.clients_slow(int(plan.delay_s * 1000)) if plan.delay_s else contextlib.nullcontext():
