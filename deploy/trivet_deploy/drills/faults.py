@@ -190,7 +190,7 @@ class Faults:
     async def hold_outage(self) -> None:
         """Keep the application from the shard until its slowest work has met the outage."""
         if (watcher := self._application.watcher) is not None:
-            await watcher.hold_outage([port_of(node) for node in self.shard_nodes])
+            await watcher.hold_outage([port_of(node) for node in self.shard_nodes if node not in self._stopped])
 
     async def fail_over(self, old: Process) -> None:
         """Order a failover, and wait until `old` is a replica. Raises LocalServerError if the servers refuse."""

@@ -144,7 +144,8 @@ class Watcher:
         self._recorder.add_event("drill", NOTE, f"holds the outage for {hold_s:.0f} s, to reach the slowest work")
         await self._ask(partial(self._links.keep_out, ports))
         await self._pass_time(hold_s)
-        if busy and self._summary.kept_out == kept_out:
+        # If no node runs, the application's connections are refused, and the drill does not see its requests.
+        if busy and ports and self._summary.kept_out == kept_out:
             # The current job can take longer than all that the drill has seen.
             limit_s = min(_LONG_JOB_FACTOR * hold_s, self._timeout_s)
             if await self._until(lambda now: now.kept_out > kept_out, limit_s):
