@@ -41,6 +41,8 @@ _FAULTS: Final[Mapping[str, Callable[[LocalSentinels], contextlib.AbstractContex
     "partition": lambda servers: servers.partitioned(servers.primary),
 }
 KINDS: Final = tuple(_FAULTS)
+# After a kill, the sentinels of a synchronous shard do not wait.
+_SILENT_KINDS: Final = ("pause", "partition")
 # The sentinels wait so long for a silent primary: usually, and in an outage.
 DOWN_AFTER_MS: Final = 1000
 OUTAGE_S: Final = 15
@@ -330,7 +332,7 @@ async def run_drill(
                 await application.wait_until_working()
             rng = random.Random(seed)
             struck = await _strike(servers, frameworks, plan.faults, rng, show)
-            for number, kind in enumerate(itertools.islice(_kinds(rng), plan.outages), 1):
+            for number, kind in enumerate(itertools.islice(_kinds(rng, _SILENT_KINDS), plan.outages), 1):
                 struck.outages_s.append(await trio.to_thread.run_sync(cause_outage, servers, kind))
                 struck.outages[kind] += 1
                 show(f"outage {number} of {plan.outages}: {kind}, a new primary after {struck.outages_s[-1]:.1f} s")
@@ -367,8 +369,8 @@ async def _strike(
     return struck
 
 
-def _kinds(rng: random.Random) -> Iterator[str]:
-    return itertools.cycle(rng.sample(KINDS, len(KINDS)))
+def _kinds(rng: random.Random, kinds: Sequence[str] = KINDS) -> Iterator[str]:
+    return itertools.cycle(rng.sample(kinds, len(kinds)))
 
 
 async def _restart_proxy(
