@@ -222,6 +222,7 @@ class Command:
         self.categories: list[str] = like.categories if like else _categories_of(flags, categories)
         # It runs or manages scripts.
         self.is_scripting: bool = "scripting" in self.categories
+        # Its time belongs to the commands that it runs. Those that only manage scripts are left out with them.
         self.runs_others: bool = self.is_scripting or name == "exec"
         # The first argument is the only key. The slot check of cluster mode has a fast path for these commands.
         self.has_single_key: bool = like.has_single_key if like else len(keys) == 1 and self.key_range() == (1, 1, 1)

@@ -8,7 +8,7 @@
     finish_loading()              the data is loaded
     carry_out_deferred()          no command runs any more: carry out the effects that had to wait
     commit()                      a CLUSTER subcommand has changed the machine's state
-    apply_settings()              cluster-* settings have changed
+    apply_settings()              settings have changed
 
 The machine returns effects. This module carries out those on data, roles and subscribers, in their order. They wait
 while a command runs or a snapshot is loaded. The host carries out the others at once: files, links and messages.
@@ -149,6 +149,9 @@ def options_of(config: Config) -> ClusterOptions:
 
 def _present_options(server: Server) -> ClusterOptions:
     options = options_of(server.config)
+    if server.cluster is not None:
+        # The bus goes on listening where it has begun, even if the port from which that was derived changes.
+        options.bus_port = server.cluster.state.options.bus_port
     options.replica_no_failover = _stays_replica(server)
     if server.synchronous.in_sync.members():
         options.metadata[IN_SYNC] = "1"
@@ -163,11 +166,10 @@ def _stays_replica(server: Server) -> bool:
 
 def apply_settings(server: Server) -> None:
     if server.cluster is not None:
-        options = _present_options(server)
-        # The bus goes on listening where it has begun, even if the port from which that was derived changes.
-        options.bus_port = server.cluster.state.options.bus_port
-        apply_options(server.cluster.state, options)
-        commit(server)
+        apply_options(server.cluster.state, _present_options(server))
+        # Deferred effects must wait for the end of the transaction. The next step of the machine saves the options.
+        if server.call_depth <= 1 or not server.deferred_effects:
+            commit(server)
 
 
 def handle_event(server: Server, event: Event, now_ms: int, *, is_busy: bool = False) -> None:

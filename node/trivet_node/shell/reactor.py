@@ -254,6 +254,8 @@ class Reactor(SocketControl):
             if self.other_tasks.fd in masks:
                 # The poller reports it only once, and the reactor might keep the thread for ever.
                 self.other_tasks.have_io = True
+            for fd in masks:
+                self._refusals.resume(fd)
             for fd, entry in list(self._sockets.items()):
                 mask = masks.get(fd, 0)
                 if mask & BROKEN:

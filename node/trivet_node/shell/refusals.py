@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from trivet_wire.host.sockets import READABLE
 
-# They take some of the open files that a node reserves beside `maxclients`.
+# Waiting handshakes take some of the open files that a node reserves beside `maxclients`.
 _HANDSHAKES_MAX: Final = 8
 
 
@@ -22,7 +22,7 @@ class Refusals:
 
     def add(self, sock: socket.socket, error: bytes) -> None:
         line = b"-" + error + b"\r\n"
-        if _has_answered(sock, line):
+        if _try_to_answer(sock, line):
             sock.close()
             return
         if len(self._waiting) == _HANDSHAKES_MAX:
@@ -32,7 +32,7 @@ class Refusals:
 
     def resume(self, fd: int) -> None:
         """Continue the handshake, if `fd` is one of these connections."""
-        if fd in self._waiting and _has_answered(*self._waiting[fd]):
+        if fd in self._waiting and _try_to_answer(*self._waiting[fd]):
             self._close(fd)
 
     def close_all(self) -> None:
@@ -44,7 +44,7 @@ class Refusals:
         self._waiting.pop(fd)[0].close()
 
 
-def _has_answered(sock: socket.socket, line: bytes) -> bool:
+def _try_to_answer(sock: socket.socket, line: bytes) -> bool:
     """Return False if the handshake needs more bytes from the client. A broken connection needs no answer."""
     try:
         sock.send(line)

@@ -74,7 +74,7 @@ def promote_member_early(sentinel: Sentinel, group: Group) -> None:
     if detection.count_agreeing(sentinel, group) < group.majority() or (group.failover and group.failover.promoted):
         return
     member = select_replica(sentinel, group)
-    # PINGs would wait behind the order, so a busy member would seem down. Such a member refuses INFO.
+    # PINGs would wait behind the order, so a busy member would seem down. It refuses INFO, so wait for a new one.
     if (
         member is None
         or member.is_busy

@@ -166,7 +166,6 @@ class AofLoader:
         depth: i64 = server.call_depth
         keyspace.expire_mode = EXPIRE_WAITS
         server.call_depth = 1
-        server.event_classes = 0
         server.propagation.suspend()
         try:
             for _ in range(count):
@@ -236,6 +235,8 @@ class AofLoader:
         """Run a command. Return its error; empty if it succeeds."""
         reply = self._client.reply
         before = reply.errors
+        # An earlier command of the file can have applied notify-keyspace-events.
+        self._server.event_classes = 0
         try:
             command.handler(self._server, self._client, arguments)
         except CommandError as error:
