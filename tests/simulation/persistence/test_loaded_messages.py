@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.scripted_node import ScriptedWorld
+from trivet_node.server.connections import shared_events
 
 
 @pytest.mark.parametrize("prefix", ["", "S"])
@@ -22,11 +23,15 @@ def test_a_load_does_not_deliver_old_messages_again(prefix):
     world.close()
 
 
-def test_a_load_does_not_repeat_the_events_of_old_writes():
+@pytest.mark.parametrize("shared", [b"", b"Ex"], ids=["own setting", "setting in the file"])
+def test_a_load_does_not_repeat_the_events_of_old_writes(shared):
     """An application that reacts to `del` or `set` would do all its work again."""
     world = ScriptedWorld()
     node = world.start()
+    # As after a CONFIG SET through a proxy.
+    node.server.replication.shared_events.shared = shared
     node.run("CONFIG SET notify-keyspace-events KEAn")
+    shared_events.tick(node.server)
     node.run("SET old 1")
     subscriber = node.connect()
     subscriber.run("PSUBSCRIBE __key*")
