@@ -140,3 +140,26 @@ def test_a_replica_that_is_promoted_during_client_pause_keeps_the_writes_that_it
     system.wait_until_whole(without=frozenset([primary]))
     system.world.run(5000)
     assert system.call(replica, "GET", "b") == b"1"
+
+
+def test_a_successor_with_an_old_snapshot_asks_the_former_primary_after_a_long_load(simulate):
+    """Its nodes.conf lists no replica yet. If it confirmed its claim during the load, it would serve the old data."""
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async", appendfsync=""))
+    former, successor = system.shards[0]
+    assert system.call(successor, "SAVE") == b"OK"
+    assert system.call(former, "SET", "b", "1") == b"OK"
+    system.world.run(MESSAGES_MS)
+    former.pause()
+    system.expect(lambda: successor.is_primary, "the promotion")
+    system.world.run(MESSAGES_MS)
+    successor.kill()
+    successor.load_ms = 8000
+    successor.start()
+    system.world.run(3000)
+    former.resume()
+    system.expect(lambda: successor.is_ready, "the end of the load", 10_000)
+    successor.load_ms = 0
+    system.ask(successor, "SET", "{b}later", "1")
+    system.wait_until_whole()
+    (primary,) = [node for node in system.shards[0] if node.is_primary]
+    assert system.call(primary, "GET", "b") == b"1"

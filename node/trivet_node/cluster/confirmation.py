@@ -115,7 +115,7 @@ def _check_answers(state: ClusterState) -> None:
         state.unconfirmed_since_ms = NEVER
         state.has_lost_data = state.has_damaged_files = False
         state.has_served = True
-        if any(replica.claim_confirmed_ms < valid_from_ms for replica in _replicas(state)):
+        if any(replica.claim_confirmed_ms < valid_from_ms for replica in expected_replicas(state)):
             state.renews_claim = True
     elif state.now_ms >= state.claim_request_at_ms:
         state.claim_request_at_ms = _next_round_ms(state)
@@ -215,7 +215,7 @@ def _is_confirmed(state: ClusterState, silent: list[ClusterNode], valid_from_ms:
     return len(voters) + 1 >= state.quorum()
 
 
-def _replicas(state: ClusterState) -> list[ClusterNode]:
+def expected_replicas(state: ClusterState) -> list[ClusterNode]:
     """Return the replicas, and the nodes that will be: this node may have stopped just after it took over."""
     myself = state.myself
     return [
@@ -227,7 +227,7 @@ def _replicas(state: ClusterState) -> list[ClusterNode]:
 
 def _silent_replicas(state: ClusterState) -> list[ClusterNode]:
     """Return the replicas that have not answered yet."""
-    return [replica for replica in _replicas(state) if replica.claim_confirmed_ms < state.unconfirmed_since_ms]
+    return [replica for replica in expected_replicas(state) if replica.claim_confirmed_ms < state.unconfirmed_since_ms]
 
 
 def _valid_from_ms(state: ClusterState, silent: list[ClusterNode]) -> int:

@@ -311,7 +311,7 @@ def may_serve_while_loading(server: Server) -> bool:
     """
     machine = server.cluster
     return machine is not None and not (
-        machine.state.myself.is_primary() and machine.state.replicas_of(machine.state.myself)
+        machine.state.myself.is_primary() and confirmation.expected_replicas(machine.state)
     )
 
 
