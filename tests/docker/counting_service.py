@@ -2,6 +2,7 @@
 
 import os
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import urlsplit
 
 import redis
 from redis.backoff import NoBackoff
@@ -9,6 +10,7 @@ from redis.cluster import ClusterNode
 from redis.retry import Retry
 
 OPTIONS = {"retry": Retry(NoBackoff(), 0), "socket_timeout": 1, "socket_connect_timeout": 1}
+OPTIONS["password"] = urlsplit(os.environ["REDIS_URL"]).password
 
 
 def addresses(variable):
@@ -21,7 +23,7 @@ def connect():
             startup_nodes=[ClusterNode(*each) for each in addresses("REDIS_CLUSTER_NODES")], **OPTIONS
         )
     if os.environ.get("USE_SENTINELS"):
-        sentinels = redis.Sentinel(addresses("REDIS_SENTINELS"), **OPTIONS)
+        sentinels = redis.Sentinel(addresses("REDIS_SENTINELS"), sentinel_kwargs=OPTIONS)
         return redis.Redis(*sentinels.discover_master(os.environ["REDIS_SENTINEL_SERVICE"]), **OPTIONS)
     return redis.Redis.from_url(os.environ["REDIS_URL"], **OPTIONS)
 
