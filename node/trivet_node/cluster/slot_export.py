@@ -236,10 +236,12 @@ class Export:
         if self._last_request_ms != 0:
             return b""
         self._last_request_ms = now_ms
-        return self.ask(b"OUTCOME", [b"%d" % slot for each in self.migration.ranges for slot in each])
+        ranges = [b"%d" % slot for each in self.migration.ranges for slot in each]
+        # A node of 0.10 refuses the request with the ID, and answers the second one.
+        return self.ask(b"OUTCOME", [*ranges, self.migration.target_id.encode()]) + self._request(b"OUTCOME", ranges)
 
     def ask(self, step: bytes, arguments: list[bytes]) -> bytes:
-        """Return the only request of a connection, after the login if one is needed."""
+        """Return the first request of a connection, after the login if one is needed."""
         login = b""
         if self._credentials:
             self._awaited.append(b"AUTH")

@@ -5,7 +5,7 @@ CLUSTER SYNCSLOTS is for nodes only. The source of a migration sends it to the t
 
 from typing import Final
 
-from trivet_node.clients.client import PRIMARY, Client
+from trivet_node.clients.client import CLOSE_AFTER_REPLY, PRIMARY, Client
 from trivet_node.cluster.key_moves import Fence
 from trivet_node.cluster.nodes import ID_LENGTH, ClusterNode
 from trivet_node.cluster.slot_migration import SUCCESS, Import, Migration, new_name
@@ -172,9 +172,7 @@ def sync_slots(server: Server, client: Client, arguments: list[bytes]) -> None:
         if client.id in server.clients:
             server.reach(_CLAIM_FOLLOWED)
     elif step == b"OUTCOME":
-        client.reply.integer(
-            imports.outcome(server, cluster_state(server), name, slots_of_ranges(_ranges(arguments[4:])))
-        )
+        _outcome(server, client, name, arguments[4:])
     elif step == b"FENCE":
         _fence(server, client, arguments)
     elif step == b"DROP" and client.flags & PRIMARY != 0:
@@ -191,6 +189,16 @@ def sync_slots(server: Server, client: Client, arguments: list[bytes]) -> None:
             imports.synchronize_again(server)
         else:
             raise CommandError(_UNKNOWN_MIGRATION)
+
+
+def _outcome(server: Server, client: Client, name: str, arguments: list[bytes]) -> None:
+    """SYNCSLOTS OUTCOME name start end [start end ...] [target-id]."""
+    state = cluster_state(server)
+    if len(arguments) % 2 == 1 and as_text(arguments.pop()) != state.myself.id:
+        # This node has the target's address, for example after the loss of a disk. It knows nothing of the claim.
+        server.close_client(client, CLOSE_AFTER_REPLY)
+        raise CommandError(b"ERR This node is not the target")
+    client.reply.integer(imports.outcome(server, state, name, slots_of_ranges(_ranges(arguments))))
 
 
 def _fence(server: Server, client: Client, arguments: list[bytes]) -> None:
