@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.operating import demand, run_until_info
-from tests.simulation.sync.stage import Stage
+from tests.simulation.sync.stage import REACTION_MS, SLOT, Stage, cluster
 from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT
@@ -61,3 +61,27 @@ def test_a_lost_voter_is_replaced_after_a_new_node_had_a_shard_of_its_own(simula
     (name,) = other.state.groups
     assert system.call(other, "SENTINEL", "CKQUORUM", name).startswith(b"OK 3")
     assert any(voter.startswith(lost.state.my_id) for voter in other.state.votes[name].decided.voters)
+
+
+def test_an_empty_node_at_the_address_of_the_target_does_not_decide_a_slot_move(simulate) -> None:
+    """If the source took its answer for the target's, both shards would have the slot in their ledgers."""
+    stage = Stage(simulate(cluster(2)))
+    (source, _), (target, replica) = stage.system.shards
+    stage.ask(source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.state.myself.id)
+    stage.reach(replica, "slot move: a replica of the target has the end of the import")
+    stage.cut([replica], [target], both_ways=False)
+    stage.run(100)
+    replica.kill()
+    target.kill()
+    target.storage.wipe()
+    # Otherwise the bus would usually show the other ID before the source asks.
+    target.settings["cluster-port"] = 17000
+    target.start()
+    stage.run(REACTION_MS)
+    assert not stage.append(source).succeeded
+    replica.start()
+    stage.expect(lambda: replica.is_primary and not source.claims(SLOT), "the end of the move")
+    assert replica.claims(SLOT)
+    stage.write(replica)
+    stage.read(replica)
+    stage.load.check_histories()
