@@ -53,14 +53,38 @@ def test_a_primary_that_has_failed_under_writes_needs_no_operator(simulate, shar
 
 
 @pytest.mark.parametrize("away_ms", [0, 1000])
-def test_a_member_that_is_ahead_of_the_successor_needs_no_operator(simulate, request, shards, away_ms):
-    if not shards and not away_ms:
+def test_a_member_that_is_ahead_of_the_successor_needs_no_operator(simulate, shards, away_ms):
+    system, primary, ahead, successor = start(simulate, shards, replicas=2)
+    write_without_reply(system, primary, ahead)
+    wait_for_takeover(system, successor)
+    system.world.run(away_ms)
+    assert [verdict_after_return(system, node) for node in (primary, ahead)] == [["notice"], ["notice"]]
+
+
+def test_a_member_that_is_ahead_and_is_redirected_late_needs_no_operator(simulate, request, shards):
+    def reset_links():
+        for connection in ahead.interface.connections():
+            connection.reset()
+
+    if not shards:
         reason = "the member copies the former primary before a sentinel redirects it, and only the successor knows D3"
         request.applymarker(pytest.mark.xfail(strict=True, reason=reason))
     system, primary, ahead, successor = start(simulate, shards, replicas=2)
     write_without_reply(system, primary, ahead)
     wait_for_takeover(system, successor)
-    system.world.run(away_ms)
+    demand(system, ahead, "ACL", "SETUSER", "default", "-slaveof", "-replicaof")
+    system.heal()
+    # It learns of the successor during a handshake with the former primary, and that handshake breaks.
+    primary.pause()
+    repair = system.world.cut([ahead], system.sentinels)
+    reset_links()
+    system.world.run(300)
+    repair()
+    system.expect(lambda: logged_at(ahead, f"primary {successor.address}"), "the news of the successor")
+    reset_links()
+    primary.resume()
+    system.world.run(3000)
+    demand(system, ahead, "ACL", "SETUSER", "default", "+@all")
     assert [verdict_after_return(system, node) for node in (primary, ahead)] == [["notice"], ["notice"]]
 
 
