@@ -163,3 +163,23 @@ def test_a_successor_with_an_old_snapshot_asks_the_former_primary_after_a_long_l
     system.wait_until_whole()
     (primary,) = [node for node in system.shards[0] if node.is_primary]
     assert system.call(primary, "GET", "b") == b"1"
+
+
+def test_keys_that_expire_without_a_majority_do_not_hide_the_newer_data_of_a_replica(simulate):
+    """Their deletions would raise the offset of the restarted primary above that of its replica."""
+    system = simulate(Deployment(shards=2, sentinels=0, mode="async", appendfsync=""))
+    (primary, _), others = system.shards
+    for number in range(10):
+        assert system.call(primary, "SET", f"{{b}}{number}", "1", "PX", 3000) == b"OK"
+    assert system.call(primary, "SAVE") == b"OK"
+    assert system.call(primary, "SET", "b", "1") == b"OK"
+    system.world.run(MESSAGES_MS)
+    for node in (*others, primary):
+        node.kill()
+    primary.start()
+    system.world.run(5000)
+    system.heal()
+    system.wait_until_whole()
+    (successor,) = [node for node in system.shards[0] if node.is_primary]
+    assert system.call(successor, "GET", "b") == b"1"
+    system.expect(lambda: system.call(successor, "DBSIZE") == 1, "the deletion of the expired keys")

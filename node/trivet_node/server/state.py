@@ -221,6 +221,17 @@ class Server:
         commands = [command for name, command in self.command_table.items() if name == name.lower()]
         self._command_lists = commands, [each for command in commands for each in command.with_subcommands()]
 
+    def is_stream_stopped(self) -> bool:
+        """Return whether the node's own writes, such as evictions, must wait."""
+        return self.checks & (CHECK_LOADING | CHECK_PAUSED | CHECK_SUSPENDED) != 0 or self.must_keep_offset()
+
+    def must_keep_offset(self) -> bool:
+        """Return whether the stream must not grow, because this primary still compares offsets with its replicas.
+
+        A pause of writes usually ensures that. But while the cluster is down, clients get errors, and nothing pauses.
+        """
+        return self.cluster is not None and self.cluster.state.must_keep_replicas()
+
     def find_command(self, name: bytes) -> Command | None:
         """Return the command `name`, or the subcommand `container|name`, in any case; None if there is none."""
         first, _, second = name.lower().partition(b"|")

@@ -22,7 +22,7 @@ from trivet_node.server.connections import shared_events
 from trivet_node.server.connections.lifecycle import leave_session
 from trivet_node.server.execution import large_replies, old_receipts
 from trivet_node.server.propagation import propagate
-from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
+from trivet_node.server.state import CHECK_PAUSED, Server
 from trivet_wire import errors
 from trivet_wire.host.steps import declare_step
 from trivet_wire.units import MS_PER_S
@@ -169,7 +169,7 @@ def tick(server: Server) -> bool:
     """End old receipts, and the unconnected sessions that are too old or too many. Return whether more may be due."""
     sessions = server.sessions
     now_ms = _now_ms(server)
-    if server.role.is_replica or server.checks & (CHECK_LOADING | CHECK_PAUSED | CHECK_SUSPENDED) != 0:
+    if server.role.is_replica or server.is_stream_stopped():
         sessions.serves_since_ms = now_ms
         return False
     shared_events.tick(server)

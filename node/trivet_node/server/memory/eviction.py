@@ -26,7 +26,7 @@ from trivet_node.server.checks import set_check
 from trivet_node.server.connections.notifications import EVICTED, notify
 from trivet_node.server.memory import client_eviction
 from trivet_node.server.propagation import propagate
-from trivet_node.server.state import CHECK_LOADING, CHECK_MEMORY, CHECK_PAUSED, CHECK_SUSPENDED, Server
+from trivet_node.server.state import CHECK_MEMORY, Server
 from trivet_node.values.progress import PROGRESS
 
 # How often scripts are measured and the limit is updated, with a limit and without: then only the peak needs them.
@@ -138,7 +138,7 @@ def free_memory(server: Server) -> None:
 
 
 def _may_evict(server: Server) -> bool:
-    return server.call_depth == 0 and server.checks & (CHECK_PAUSED | CHECK_LOADING | CHECK_SUSPENDED) == 0
+    return server.call_depth == 0 and not server.is_stream_stopped()
 
 
 def _release_other_memory(server: Server) -> None:

@@ -80,10 +80,7 @@ def _record_point(server: Server) -> None:
 
 def _waits_for_replica(server: Server) -> bool:
     """Return whether a replica takes over, or this node takes its data. Then the stream must not grow."""
-    machine = server.cluster
-    if machine is not None and machine.state.must_keep_replicas():
-        return True
-    return failover.is_under_way(server) or recovery.is_under_way(server)
+    return server.must_keep_offset() or failover.is_under_way(server) or recovery.is_under_way(server)
 
 
 def _check_replicas(server: Server, now_ms: int) -> None:

@@ -9,7 +9,7 @@ from trivet_node.clients.client import Client
 from trivet_node.scripting.registry import Script
 from trivet_node.scripting.shared import FLUSH, SCRIPTS_MARK, addition
 from trivet_node.server.propagation import propagate
-from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
+from trivet_node.server.state import Server
 from trivet_wire.replies import encode_command
 
 
@@ -18,7 +18,7 @@ def share(server: Server, script: Script) -> None:
     shared = server.scripts.shared
     if shared.use(script.sha, script.is_evictable) or server.role.is_replica:
         return
-    if _is_stream_stopped(server):
+    if server.is_stream_stopped():
         # The text of an EVAL_RO is shared at its next use, because any number of them could arrive meanwhile.
         if not script.is_evictable:
             shared.unsent[script.sha] = script.text
@@ -35,7 +35,7 @@ def flush(server: Server, client: Client) -> None:
     if server.role.is_primary and (len(shared) != 0 or client.numbering is not None):
         shared.is_flush_unsent = True
     shared.clear()
-    if server.role.is_primary and not _is_stream_stopped(server):
+    if server.role.is_primary and not server.is_stream_stopped():
         _add_unsent(server)
 
 
@@ -58,13 +58,9 @@ def tick(server: Server) -> None:
         return
     if server.role.is_replica:
         shared.is_flush_unsent, shared.unsent = False, {}
-    elif not _is_stream_stopped(server):
+    elif not server.is_stream_stopped():
         _add_unsent(server)
         propagate(server)
-
-
-def _is_stream_stopped(server: Server) -> bool:
-    return server.checks & (CHECK_LOADING | CHECK_PAUSED | CHECK_SUSPENDED) != 0
 
 
 def _add_unsent(server: Server) -> None:

@@ -10,7 +10,7 @@ from trivet_node.search.catalog import ALIAS, FORGET, INDEX, REPEAT, STORE, Entr
 from trivet_node.server.propagation import propagate
 from trivet_node.server.search.cluster.usage import wake
 from trivet_node.server.search.state import read_entries
-from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
+from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.replies import encode_command
 
 
@@ -62,7 +62,7 @@ def repeat_if_due(server: Server) -> None:
     of Trivet. A replica that has the same entries keeps its indexes.
     """
     state = server.search
-    if state.must_repeat and server.checks & (CHECK_LOADING | CHECK_PAUSED | CHECK_SUSPENDED) == 0:
+    if state.must_repeat and not server.is_stream_stopped():
         state.must_repeat = False
         if server.role.is_primary and state.catalog.size_bytes != 0:
             _add_change(server, REPEAT + state.catalog.encode())
