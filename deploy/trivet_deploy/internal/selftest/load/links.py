@@ -38,6 +38,9 @@ class Link:
         """The node is about to reply. If its process ends right after that, its replicas must get the write."""
         replication, value = self.node.server.replication, self.value + b","
         for replica in replication.replicas.connected if self.value else ():
+            if self.node.server.held_replies.is_on and not replica.acknowledged:
+                # It has connected while the reply waited for the members, which alone can take over.
+                continue
             unsent = replica.client.reply.take()
             replica.client.reply.raw(unsent)
             # Only the first mention is the write. A later deletion or receipt can name the value again.
