@@ -183,3 +183,22 @@ def test_keys_that_expire_without_a_majority_do_not_hide_the_newer_data_of_a_rep
     (successor,) = [node for node in system.shards[0] if node.is_primary]
     assert system.call(successor, "GET", "b") == b"1"
     system.expect(lambda: system.call(successor, "DBSIZE") == 1, "the deletion of the expired keys")
+
+
+def test_an_empty_primary_serves_again_if_the_replica_that_it_copies_restarts_with_older_data(simulate):
+    """The primary must not wait for the offset that the replica has offered before its restart."""
+    system = simulate(Deployment(sentinels=0, mode="async", appendfsync=""))
+    primary, replica = system.nodes
+    assert system.call(primary, "SET", "saved", "1") == b"OK"
+    system.world.run(MESSAGES_MS)
+    assert system.call(replica, "SAVE") == b"OK"
+    assert system.call(primary, "SET", "unsaved", "1") == b"OK"
+    system.world.run(MESSAGES_MS)
+    primary.kill()
+    primary.storage.wipe()
+    primary.start()
+    system.world.run_until(lambda: primary.is_ready and primary.server.role.is_recovering(), 5000, every_ms=1)
+    replica.lose_power()
+    replica.start()
+    system.wait_until_whole()
+    assert system.call(primary, "GET", "saved") == b"1"

@@ -376,7 +376,9 @@ def _count_time(server: Server, recovery: Recovery) -> None:
 
 def _is_over(server: Server, recovery: Recovery, link: PrimaryLinkState) -> bool:
     """Return whether this node has the newer data, or gives up."""
-    name, offset = recovery.source.name(), recovery.source.next_offset - 1
+    name = recovery.source.name()
+    # The latest offer counts, because the replica can have restarted with older data.
+    offset = recovery.offers[name].next_offset - 1
     if link.state == CONNECTED and server.replication.applied_offset() >= offset:
         server.log.warning(f"Taken the newer data of replica {name}, up to offset {offset}")
         recovery.torn_id, recovery.awaits_copy = b"", False
