@@ -45,10 +45,12 @@ def test_no_replicated_write_is_lost(scenario: str) -> None:
 def test_compose_replicates_synchronously_by_default(monkeypatch) -> None:
     require_docker()
     monkeypatch.delenv("TRIVET_REPLICATION_MODE", raising=False)
-    # This back end ignores the settings of the cluster, so `sync` only waits until all nodes are members.
-    with LocalCluster(sentinels=3, server=DockerBackend({}), sync=True) as cluster:
+    with LocalCluster(sentinels=3, server=DockerBackend({})) as cluster:
         nodes = [server for server in cluster.servers if not server.is_sentinel]
-        assert all(b"sync_record_version:" in node.call("INFO", "replication") for node in nodes)
+        # The service `form` sets the mode, and this back end does not wait for the end of that service.
+        wait_until(
+            lambda: all(b"sync_is_member:1" in node.call("INFO", "replication") for node in nodes), 60, "the mode"
+        )
         wait_until(lambda: any(attempt(node, "SET", "key", "kept") for node in nodes), 60, "a write")
         cluster.kill(cluster.primary_of("key"))
         wait_until(lambda: b"kept" in [attempt(node, "GET", "key") for node in nodes], 60, "a member serves the key")
