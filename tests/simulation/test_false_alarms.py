@@ -513,3 +513,32 @@ def test_a_receipt_that_shows_a_value_waits_for_the_disk_when_its_write_gets_the
     stage.ask(primary, "SET", "other", 1)
     stage.expect(lambda: write.succeeded, "the reply")
     stage.check()
+
+
+def test_the_stream_to_a_returned_replica_waits_for_the_disk_when_an_earlier_write_gets_the_reply(simulate):
+    """`Link._check_stream()` passes over a replica that has acknowledged nothing, because it cannot take over."""
+    stage = Stage(simulate(Deployment(replicas=2, appendfsync="always")))
+    primary, away = stage.primary, stage.system.nodes[2]
+    away.kill()
+    stage.reach(primary, "sync: the primary has removed a member")
+    stage.run(100)
+
+    def delay_psync():
+        """The replica first saves its state. The replies of a later handshake would wait for the writes."""
+        away.storage.sync_ms = 16
+        stage.system.world.scheduler.stop()
+
+    on_step(stage.system, "sync: a node knows a new configuration, and has not saved it", delay_psync)
+    away.start()
+    stage.run(100)
+    primary.storage.sync_ms, stage.replica.storage.sync_ms = 50, 90
+    write = stage.append(primary)
+    stage.run(35)
+    # The second of these writes waits for the sync of the first, and holds the stream back meanwhile.
+    for key in ("first", "second"):
+        stage.ask(primary, "SET", key, 1)
+        stage.run(10)
+    stage.reach(primary, "partial synchronization: the primary has accepted it")
+    assert not write.succeeded
+    stage.expect(lambda: write.succeeded, "the reply")
+    stage.check()
