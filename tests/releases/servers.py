@@ -3,6 +3,7 @@
 import contextlib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 from tests.releases.versions import CHECKOUT, Version, output_of
@@ -67,6 +68,14 @@ def upgrade(server: ServerProcess) -> None:
     assert server.stop() in (0, None)
     server.command = [*CHECKOUT.trivet, *server.command[-2:]]
     server.start()
+
+
+def make_synchronous(*nodes: ServerProcess) -> None:
+    """Change the mode of running nodes, also for their next start."""
+    for node in nodes:
+        change = partial(node.call, "CONFIG", "SET", "replication-mode", "sync")
+        wait_until(lambda change=change: change() == b"OK", TIMEOUT_S, "the sentinels know the node")
+        node.call("CONFIG", "REWRITE")
 
 
 def wait_until_follows(replica: ServerProcess, primary: ServerProcess) -> None:

@@ -10,7 +10,15 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 
-from tests.releases.servers import TIMEOUT_S, cluster_of, running, server_of, upgrade, wait_until_follows
+from tests.releases.servers import (
+    TIMEOUT_S,
+    cluster_of,
+    make_synchronous,
+    running,
+    server_of,
+    upgrade,
+    wait_until_follows,
+)
 from tests.support.cluster_processes import is_ok
 from tests.support.commands import run_trivet
 from tests.support.processes import HOST, call, read_replies, wait_until
@@ -137,13 +145,7 @@ def test_the_members_of_a_synchronous_shard_have_different_releases(release, tmp
             return count
 
         with running(*[server_of(release, "sentinel", tmp_path, line) for _ in range(3)]):
-            for node in (new, old):
-                wait_until(
-                    lambda node=node: node.call("CONFIG", "SET", "replication-mode", "sync") == b"OK",
-                    TIMEOUT_S,
-                    "the sentinels know the node",
-                )
-                node.call("CONFIG", "REWRITE")
+            make_synchronous(new, old)
             assert write_with_both(old) == 1
             upgrade(new)
             wait_until_follows(new, old)

@@ -4,7 +4,15 @@ import socket
 
 import pytest
 
-from tests.releases.servers import TIMEOUT_S, cluster_of, upgrade, wait_until_follows
+from tests.releases.servers import (
+    TIMEOUT_S,
+    cluster_of,
+    make_synchronous,
+    running,
+    server_of,
+    upgrade,
+    wait_until_follows,
+)
 from tests.support.processes import HOST, wait_until
 from trivet_deploy.internal.bench.growth.shapes import SHAPES
 from trivet_wire.reply_parsing import as_dict, info_fields
@@ -36,15 +44,29 @@ def groups(node):
     return [node.call("DUMP", key) for shape, key in KEYS.items() if shape.startswith("stream")]
 
 
-def move_atomically(source, target):
+def begin_move(source, target):
     target_id = target.call("CLUSTER", "MYID")
     assert source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target_id) == b"OK"
 
-    def state():
-        return as_dict(source.call("CLUSTER", "GETSLOTMIGRATIONS")[0])[b"state"]
 
-    wait_until(lambda: state() in (b"success", b"failed"), TIMEOUT_S, "the move ends")
-    assert state() == b"success"
+def latest_move(source):
+    return as_dict(source.call("CLUSTER", "GETSLOTMIGRATIONS")[0])
+
+
+def move_atomically(source, target):
+    begin_move(source, target)
+    wait_until(lambda: latest_move(source)[b"state"] in (b"success", b"failed"), TIMEOUT_S, "the move ends")
+    assert latest_move(source)[b"state"] == b"success"
+
+
+def interrupt_offer(source, target):
+    """Break the connection of a move when the source cannot know whether the target has claimed the slot."""
+    assert target.call("DEBUG", "SLOTMIGRATION", "PREVENT-FAILOVER", 1) == b"OK"
+    begin_move(source, target)
+    wait_until(lambda: latest_move(source)[b"state"] in (b"failover-granted", b"failed"), TIMEOUT_S, "the offer")
+    target.call("CLIENT", "KILL", "TYPE", "normal")
+    wait_until(lambda: latest_move(source)[b"state"] == b"failed", TIMEOUT_S, "the target has answered")
+    assert target.call("DEBUG", "SLOTMIGRATION", "PREVENT-FAILOVER", 0) == b"OK"
 
 
 def move_key_by_key(source, target):
@@ -79,3 +101,19 @@ def test_large_values_move_in_both_directions(release, move, tmp_path):
             replica = replica_of[target.port]
             wait_until(lambda: digests(replica) == expected, TIMEOUT_S, "the replica has the keys")  # noqa: B023
             assert source.call("DBSIZE") == 0
+
+
+@pytest.mark.release
+def test_a_source_learns_the_outcome_of_an_offer_from_the_other_release(release, tmp_path):
+    with cluster_of(release, tmp_path, 2, 0, "appendonly yes", "enable-debug-command local") as (new, old):
+        upgrade(new)
+        line = f"sentinel monitor-cluster shop {HOST} {old.port} 2"
+        with running(*[server_of(release, "sentinel", tmp_path, line) for _ in range(3)]):
+            make_synchronous(new, old)
+            wait_until(lambda: new.call("SET", "b", 1) == b"OK", TIMEOUT_S, "the upgraded node serves")
+            for source, target in ((new, old), (old, new)):
+                interrupt_offer(source, target)
+                assert latest_move(source)[b"message"] == b"The target has not taken over the slots"
+                assert source.call("GET", "b") == b"1"
+                move_atomically(source, target)
+                assert target.call("GET", "b") == b"1"
