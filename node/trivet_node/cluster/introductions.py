@@ -6,7 +6,7 @@ one joins, and the primary then fails, no such gossip comes. So the newcomer int
     learn    A node also takes failed nodes from gossip, if they are in its shard.
     vouch    It owes such a node an introduction if the author of the gossip has a link to it, and so counts it as a
              member. A forgotten node still hears gossip, in the answers to its PINGs, but has no such link.
-    meet     When the node answers as a node of this shard, it gets MEET, until it has opened a link of its own.
+    meet     When the node answers as a node of this shard, it gets MEET, until its gossip names the newcomer.
 
 The MEET of CLUSTER MEET is repeated in the same way. Otherwise only one of the two nodes might know the other.
 """
@@ -32,7 +32,7 @@ def learns_failed_node(state: ClusterState, record: NodeRecord) -> bool:
 
 
 def vouch(state: ClusterState, node: ClusterNode, author: ClusterNode) -> None:
-    """Note that the gossip of `author` has mentioned a node that has not connected to this one yet."""
+    """Note that the gossip of `author` has mentioned a node that may not know this one yet."""
     if any(link.number < 0 and link.node is author for link in state.links.values()):
         node.introduction = Introduction.DUE
         state.save_change_of(node)

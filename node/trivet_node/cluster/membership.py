@@ -23,6 +23,7 @@ from trivet_node.cluster.nodes import (
     ClusterNode,
     Introduction,
     new_id,
+    same_shard,
 )
 from trivet_node.cluster.state import ANNOUNCE, ANNOUNCE_SOON, SAVE, SAVE_DURABLY, SCHEDULE_CHECKS, ClusterState, Link
 from trivet_wire.addresses import host_as_heard
@@ -73,16 +74,20 @@ def add_gossiped_node(state: ClusterState, record: NodeRecord, sender_host: str)
 
 
 def attach_link(state: ClusterState, link: Link, sender_id: str, sender: ClusterNode | None) -> None:
-    """Note who has opened an incoming link. That node knows this one. `sender` is None while this one does not."""
-    is_attached, link.sender_id = link.node is sender, sender_id
+    """Note who has opened an incoming link. `sender` is None while this node does not know that one."""
+    link.sender_id = sender_id
     if sender is None:
         return
     link.node = sender
-    if sender.introduction is Introduction.DUE:
-        state.save_change_of(sender)
-    # The first message after a MEET belongs to a handshake, which can still time out.
-    if is_attached or sender.introduction is not Introduction.MET:
-        sender.introduction = Introduction.NEEDLESS
+    # A link can belong to a handshake, or be meant for a former node at this address. So it ends no MEETs.
+    if sender.introduction is not Introduction.MET and not same_shard(sender, state.myself):
+        end_introduction(state, sender)
+
+
+def end_introduction(state: ClusterState, node: ClusterNode) -> None:
+    if node.introduction is Introduction.DUE:
+        state.save_change_of(node)
+    node.introduction = Introduction.NEEDLESS
 
 
 def _attach_earlier_links(state: ClusterState, node: ClusterNode) -> None:

@@ -46,7 +46,7 @@ class Introduction(Enum):
 
     # The other node knows this one, or has known it.
     NEEDLESS = auto()
-    # It has never connected, but no member has vouched for this node.
+    # It may not know this node, but no member has vouched for this node.
     NOT_VOUCHED = auto()
     DUE = auto()
     # It has got this node's MEET, and its own handshake may not have ended.

@@ -34,6 +34,7 @@ from trivet_node.cluster.membership import (
     close_link,
     complete_handshake,
     connect,
+    end_introduction,
     is_forgotten,
     mark_link_closed,
     replace_failing_address,
@@ -239,6 +240,9 @@ def _send_pong(state: ClusterState, link: Link, sender: ClusterNode | None, mess
     if message.kind == messages.MEET or not state.myself.host:
         update_own_host(state, event.local_host)
     about = sending.sample_nodes(state)
+    if message.kind == messages.MEET and sender is not None and sender not in about:
+        # This ends its MEETs.
+        about.append(sender)
     host = message.sender.host or event.peer_host
     if message.kind == messages.MEET and sender is None and message.sender.id != state.myself.id:
         start_handshake(state, host, message.sender.port, message.sender.bus_port, 0)
@@ -309,7 +313,9 @@ def _handle_gossip(state: ClusterState, sender: ClusterNode, message: Message, s
         node = state.nodes.get(record.id)
         if node is None:
             node = _meet_gossiped_node(state, record, sender_host)
-        elif node is not state.myself and node is not sender:
+        elif node is state.myself:
+            end_introduction(state, sender)
+        elif node is not sender:
             if sender.is_primary():
                 record_report(state, node, sender, record.flags & (PFAIL | FAIL) != 0)
                 if record.idle_at or node.idle_reports:
