@@ -6,6 +6,7 @@ import pytest
 
 from tests.simulation.operating import KEY, demand, send
 from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.internal.selftest.tools import Tools
 from trivet_node.cluster import messages
 from trivet_wire.addresses import Address
 from trivet_wire.cluster_shards import parse_shards
@@ -130,3 +131,64 @@ def test_a_new_node_repeats_its_meet_if_the_handshake_of_the_other_side_has_time
     meets = new.state.message_counts.sent[messages.MEET]
     system.world.run(5000)
     assert new.state.message_counts.sent[messages.MEET] == meets
+
+
+def stall_after_meet(system, emptied, member):
+    """Let a node that has lost its disk learn the cluster from a member, which never completes its own handshake."""
+    emptied.kill()
+    emptied.storage.wipe()
+    end_cut = system.world.cut([each for each in system.servers if each is not emptied], [emptied])
+    emptied.start()
+    system.expect(lambda: emptied.is_ready, "the start")
+    system.world.network.latency_us = 20_000
+    end_cut()
+    assert system.call(emptied, "CLUSTER", "MEET", member.address, member.port) == b"OK"
+    assert system.world.run_until(lambda: member.state.myself.id in emptied.state.nodes, 1000, 0.01)
+    emptied.pause()
+    system.world.run(5000)
+    assert emptied.state.myself.id not in member.state.nodes
+    emptied.resume()
+
+
+def test_links_to_a_former_node_at_its_address_do_not_end_the_meets_of_a_new_one(simulate):
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
+    member, emptied = system.shards[0]
+    stall_after_meet(system, emptied, member)
+    system.expect(lambda: emptied.state.myself.id in member.state.nodes, "the second MEET")
+
+
+def test_form_does_not_take_a_node_for_a_member_because_it_knows_the_cluster(simulate):
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
+    emptied, member = system.shards[0]
+    former_id = emptied.state.myself.id
+    demand(system, member, "CLUSTER", "FAILOVER")
+    system.expect(lambda: member.is_primary, "the handover")
+    system.wait_until_whole()
+    stall_after_meet(system, emptied, member)
+    system.world.network.latency_us = 200
+    system.world.run(100)
+    system.operator.complete(Tools(system.operator).form([[node] for node in system.nodes], timeout_s=20))
+    for node in system.nodes:
+        assert emptied.state.myself.id in node.state.nodes
+        assert former_id not in node.state.nodes
+
+
+def test_a_replica_that_was_down_while_another_one_was_replaced_follows_the_new_node_at_its_address(simulate):
+    system = simulate(Deployment(shards=1, replicas=2))
+    primary, absent, emptied = system.nodes
+    absent.kill()
+    emptied.kill()
+    emptied.storage.wipe()
+    system.world.run(4000)
+    emptied.start()
+    system.expect(lambda: emptied.is_ready, "the start")
+    demand(system, emptied, "CLUSTER", "MEET", primary.address, primary.port)
+    system.expect(lambda: primary.state.myself.id in emptied.state.nodes, "the handshake")
+    demand(system, emptied, "CLUSTER", "REPLICATE", primary.state.myself.id)
+    system.wait_until_whole(without={absent})
+    system.world.run(2500)
+    primary.kill()
+    system.wait_until_whole(without={absent, primary})
+    absent.start()
+    system.wait_until_whole(without={primary})
+    assert absent.state.myself.primary_id == emptied.state.myself.id

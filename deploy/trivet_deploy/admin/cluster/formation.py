@@ -408,7 +408,8 @@ def _is_half_introduced(layout: Roster, views: Sequence[Sequence[NodeView]]) -> 
 
 def _find_member(views: Sequence[Sequence[NodeView]]) -> NodeView | None:
     """Return a node that knows an owner for every slot, and so is in a cluster already. None without a cluster."""
-    for view in views:
+    # An empty node comes last, because it can know the cluster while no member knows it.
+    for view in sorted(views, key=lambda each: not (own_view(each).slots or own_view(each).is_replica)):
         if sum(len(node.owned_slots()) for node in view) == SLOT_COUNT and (len(view) > 1 or len(views) == 1):
             return own_view(view)
     return None
