@@ -159,10 +159,11 @@ def _newest_replica(state: ClusterState) -> ClusterNode | None:
 def _copies(state: ClusterState) -> list[ClusterNode]:
     """Return the working replicas that have answered, and have at least the data that this node has loaded."""
     found = []
+    names = [state.loaded_history_id, state.torn_history_id] if state.torn_history_id else [state.loaded_history_id]
     for replica in state.replicas_of(state.myself):
         has_answered = replica.claim_confirmed_ms >= state.unconfirmed_since_ms and replica.flags & FAIL == 0
         # A replica that has restarted, too, has not synchronized since. But its data can be the continuation.
-        has_same_history = replica.is_synced or replica.continues(state.loaded_history_id, state.loaded_offset)
+        has_same_history = replica.is_synced or any(replica.continues(name, state.loaded_offset) for name in names)
         if has_answered and (has_same_history or state.has_lost_data) and replica.offset >= state.myself.offset:
             found.append(replica)
     return found

@@ -179,6 +179,8 @@ class ClusterState:
         # replica can have newer data, until this node has served a write.
         self.loaded_history_id: str = ""
         self.loaded_offset: int = 0
+        # If a crash has torn the loaded file, the history that its last writes came from.
+        self.torn_history_id: str = ""
         # The claim was confirmed since the start. Earlier writes are no client's, such as the deletion of lost slots.
         self.has_served: bool = False
         # The replication ID that this node's offset belongs to now. `myself.history_id` can be an earlier one.

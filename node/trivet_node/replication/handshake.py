@@ -25,7 +25,7 @@ WRONG_NODE: Final = b"WRONGNODE"
 FAILOVER: Final = b"FAILOVER"
 # Only in Trivet: the other node is a replica of this one, and must send its newer data.
 RECOVERY: Final = b"RECOVERY"
-# Only in Trivet, and ignored by others: the data has writes beyond its offset. See History.has_torn_end().
+# Only in Trivet, and ignored by others: the data has writes beyond its offset. See History.torn_id().
 TORN: Final = b"TORN"
 # Capabilities that only Trivet reads. A replica whose keys have come from this address names their replication IDs
 # after OWN_DATA, with commas. It adds KEEPS_DATA once it has got the answer KEEP_DATA.

@@ -74,9 +74,10 @@ class History:
         self.offset += 1
         self.last_write = self.offset
 
-    def has_torn_end(self) -> bool:
-        """Return whether nothing was written since branch_after_torn_write()."""
-        return any(end == self.offset for _, end in self.earlier_ids())
+    def torn_id(self) -> bytes:
+        """Return the ID before branch_after_torn_write() if nothing was written since. Otherwise it is empty."""
+        names = [name for name, end in self.earlier_ids() if end == self.offset]
+        return names[0] if names else b""
 
     def resume_id(self) -> bytes:
         """Return the ID to send with PSYNC.

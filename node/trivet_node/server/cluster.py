@@ -325,6 +325,7 @@ def finish_loading(server: Server) -> None:
         history_id = (same_data[0] if same_data else history.resume_id()).decode()
         machine.state.loaded_history_id = history_id if _has_loaded_offset(server) else ""
         machine.state.loaded_offset = history.offset
+        machine.state.torn_history_id = history.torn_id().decode()
         machine.state.has_damaged_files = server.replication.is_damaged
         machine.state.has_lost_data = machine.state.restored and server.replication.empty_start is not None
     if machine is not None and server.role.is_primary:

@@ -101,6 +101,38 @@ def test_a_primary_whose_file_ends_torn_before_its_promotion_loses_nothing(simul
     assert [pipeline(system, node, ("READONLY",), ("MGET", KEY, COUNT))[1] for node in shard] == [[b"new", b"1"]] * 2
 
 
+@pytest.mark.parametrize("has_copied_it", [False, True])
+def test_in_a_cluster_a_restarted_replica_takes_over_from_a_primary_whose_file_ends_torn(simulate, has_copied_it):
+    """The replica continues either the history in which the file ends, or the one that begins with the torn data."""
+    system = simulate(attrs.evolve(UNSYNCED, shards=2))
+    former, promoted = shard = system.shards[0]
+    write(system, former, "old")
+    assert system.call(former, "INCR", COUNT) == 1
+    system.world.run(50)
+    path, data = last_file(promoted)
+    if not has_copied_it:
+        write(system, former, "new")
+    demand(system, promoted, "CLUSTER", "FAILOVER")
+    system.expect(lambda: promoted.is_primary, "the failover")
+    for node in shard:
+        node.kill()
+    promoted.storage.put(path, data[: data.index(b"#", data.rindex(COUNT.encode())) + 5])
+    if has_copied_it:
+        former.storage.remove("appendonlydir")
+        for node in shard:
+            node.start()
+        system.wait_until_whole()
+        promoted.storage.sync_all()
+        write(system, promoted, "new")
+        former.kill()
+        promoted.lose_power(loses_all_unsynced=True)
+    for node in shard:
+        node.start()
+    system.world.run(2000)
+    system.wait_until_whole()
+    assert [pipeline(system, node, ("READONLY",), ("MGET", KEY, COUNT))[1] for node in shard] == [[b"new", b"1"]] * 2
+
+
 def test_without_a_replica_it_holds_its_clients_and_then_serves_its_own_data(simulate):
     """It may have been replaced, so the sentinels need this time."""
     system = simulate(UNSYNCED)

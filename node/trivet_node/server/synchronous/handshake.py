@@ -38,7 +38,7 @@ def new_handshake(server: Server) -> Handshake:
     purpose = FAILOVER if failover.is_under_way(server) else b""
     if recovery.is_copying(server):
         purpose = RECOVERY
-    if not purpose and server.replication.history.has_torn_end():
+    if not purpose and server.replication.history.torn_id():
         purpose = TORN
     handshake = Handshake(identity, replication_id, next_offset, purpose)
     if not purpose or purpose == TORN:
