@@ -62,6 +62,8 @@ is_healthy() {
     *trivet*" up "*) cluster_serves ;;
     *trivet*" proxy "* | *" trivet-proxy "*) replies 6379 '^primary_address:.*:[0-9]' proxy info ;;
     *trivet*" node "*) node_serves 6379 ;;
+    # The entry point has not started its program yet.
+    *" /opt/trivet/bin/trivet-entrypoint "* | *" /opt/trivet/bin/docker-entrypoint.sh "*) false ;;
     # Another program, such as a shell, needs no check unless it has started a node.
     *) ! grep -aqs '^trivet-node' /proc/[0-9]*/cmdline || node_serves 6379 ;;
     esac

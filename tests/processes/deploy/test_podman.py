@@ -32,9 +32,27 @@ def test_the_health_check_judges_the_child_of_an_init(tmp_path, init, child, sta
         "1/task/1/children": "2 ",
         "2/cmdline": f"python /opt/trivet/bin/{child} ",
     }
+    assert health_status(tmp_path, files) == status
+
+
+@pytest.mark.parametrize(
+    ("command", "status"),
+    [
+        ("python /opt/trivet/bin/trivet-entrypoint redis-server --appendonly yes", 1),
+        ("python /opt/trivet/bin/docker-entrypoint.sh --appendonly yes", 1),
+        ("sh /usr/local/bin/docker-entrypoint.sh", 0),
+        ("sleep 60", 0),
+    ],
+)
+def test_a_container_is_not_healthy_before_the_entry_point_has_started_its_program(tmp_path, command, status):
+    assert health_status(tmp_path, {"1/comm": "python\n", "1/cmdline": f"{command} "}) == status
+
+
+def health_status(tmp_path, files):
+    """Run the health check with these files in place of /proc."""
     for name, text in files.items():
         path = tmp_path / "proc" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text.replace(" ", "\0") if name.endswith("cmdline") else text)
     script = (ROOT / "deploy/image/health.sh").read_text().replace("/proc/", "proc/")
-    assert subprocess.run(["sh", "-c", script], cwd=tmp_path, check=False).returncode == status
+    return subprocess.run(["sh", "-c", script], cwd=tmp_path, check=False).returncode
