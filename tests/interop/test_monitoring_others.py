@@ -53,12 +53,12 @@ async def rules_in_metrics(port):
     return {each.labels["rule"] for each in samples if each.name == "trivet_problems" and each.value}
 
 
-def assert_all_tools_tell(port, rule):
+def assert_all_tools_tell(port, rule, is_compared=False):
     wait_until(lambda: rule in trio.run(rules_in_metrics, port), 30, f"the metrics show {rule}")
     top = run_trivet("top", f"{HOST}:{port}", "--once")
     assert (top.returncode, rule in top.stdout) == (0, True), top.stdout
     found = Verdict(port, "--data")
-    assert {rule, "not-compared"} <= found.rules, found.text
+    assert (rule in found.rules, "not-compared" not in found.rules) == (True, is_compared), found.text
     assert "copies-differ" not in found.rules, found.text
 
 
@@ -107,7 +107,8 @@ def test_a_damaged_cluster(kind, monkeypatch):
         whole = Verdict(port, "--data")
         assert (whole.text, whole.status, whole.keys) == ("", 0, len(keys))
         with cluster.slot_half_moved(KEY):
-            assert_all_tools_tell(port, "open-slots")
+            # Trivet's digests also cover a key that the replica redirects.
+            assert_all_tools_tell(port, "open-slots", is_compared=kind in ("trivet", "last-release"))
         with replica_empty(cluster, primary, replica):
             assert_all_tools_tell(port, "not-in-sync")
         cluster.kill(primary.address.port)
