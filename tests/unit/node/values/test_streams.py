@@ -96,7 +96,7 @@ def test_an_entry_is_found_behind_a_deleted_one_whose_id_is_not_smaller(deleted_
     add(stream, 1, 0)
     add(stream, deleted_ms, 0)
     stream.delete([make_id(deleted_ms, 0)])
-    stream.last_id = make_id(2, 0)
+    stream.set_last_id(make_id(2, 0))
     for milliseconds in (4, 5):
         add(stream, milliseconds, 0)
     assert [stream.has(make_id(milliseconds, 0)) for milliseconds in (3, 4, 5, 9)] == [False, True, True, False]
