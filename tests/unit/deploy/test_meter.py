@@ -16,6 +16,7 @@ from trivet_wire.addresses import Address
 
 PRIMARY, REPLICA = Address("127.0.0.1", 1), Address("127.0.0.1", 2)
 END_S = 200
+NO_MEMBER = {"replication_mode": "sync", "sync_state": "active", "sync_is_member": 0}
 
 
 def test_a_line_every_five_seconds_and_none_for_quick_work():
@@ -48,6 +49,11 @@ def copy(monkeypatch):
             fields = {"role": "slave", "master_host": PRIMARY.host, "master_port": 1, "master_link_status": "down"}
             if now_s >= END_S == stop_s:
                 fields["master_link_status"] = "up"
+            elif phase == "writes" and server.address == PRIMARY:
+                fields = {"master_repl_offset": END_S + int(now_s)}
+            elif phase == "writes":
+                # From `stop_s` on, the replica still works, but only as fast as its primary.
+                fields |= {"master_link_status": "up", "master_repl_offset": done + int(now_s), **NO_MEMBER}
             elif server.address == PRIMARY:
                 fields = {
                     "saves": {"current_save_keys_processed": done, "current_save_keys_total": END_S},
@@ -98,4 +104,19 @@ async def test_the_wait_lasts_while_a_copy_advances(autojump_clock, copy, wait, 
 async def test_the_wait_ends_if_a_copy_has_stopped(autojump_clock, copy, wait, timeout_s, phase):
     with pytest.raises((NotReady, ClusterProblem), match="not in sync"):
         await wait(copy(phase, 50)[0])
+    assert trio.current_time() == pytest.approx(50 + timeout_s, abs=2)
+
+
+@pytest.mark.parametrize("wait", [as_up, as_add_node])
+async def test_the_wait_lasts_while_a_replica_catches_up_with_the_writes_since_its_copy(autojump_clock, copy, wait):
+    meter, output = copy("writes", END_S)
+    await wait(meter)
+    assert trio.current_time() >= END_S
+    assert output.getvalue().startswith(f"waiting for {REPLICA} to catch up with its primary: ")
+
+
+@pytest.mark.parametrize(("wait", "timeout_s"), [(as_up, 30), (as_add_node, 20)])
+async def test_the_wait_ends_if_a_replica_comes_no_closer(autojump_clock, copy, wait, timeout_s):
+    with pytest.raises((NotReady, ClusterProblem), match="no member"):
+        await wait(copy("writes", 50)[0])
     assert trio.current_time() == pytest.approx(50 + timeout_s, abs=2)

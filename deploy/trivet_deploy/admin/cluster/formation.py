@@ -334,7 +334,7 @@ class _Steps:
                 is_slow = runtime.now_s() - started_s > min(_TRANSFER_AFTER_S, self.timeout_s / 3)
                 if is_slow and (transfer := await ask_transfer(server, self.layout.options)):
                     transfers[server.name] = transfer
-                    counts[transfer.step] = transfer.done
+                    counts[transfer.step] = transfer.progress
                 else:
                     transfers.pop(server.name, None)
                 if sum(itertools.starmap(advances.note, counts.items())):

@@ -103,7 +103,7 @@ async def replicate(cluster: ClusterConnections, address: Address, primary_id: s
     async def follow_copy() -> None:
         if transfer := await ask_transfer(server, cluster.options):
             transfer.show(cluster.meter, str(address))
-            note(transfer.step, transfer.done)
+            note(transfer.step, transfer.progress)
 
     async def missing() -> str:
         # Copying may take any time.
@@ -115,6 +115,7 @@ async def replicate(cluster: ClusterConnections, address: Address, primary_id: s
             return f"{address} is not in sync with its primary yet, and keeps trying. See its log"
         note("link", 1)
         if problem := readiness.member_problem(node):
+            await follow_copy()
             return f"{address} cannot replace its primary yet, and keeps trying: {problem}"
         return ""
 

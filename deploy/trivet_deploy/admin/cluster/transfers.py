@@ -1,6 +1,7 @@
 """How far a node is with loading its files or copying its primary. Tools show that, and wait while it advances."""
 
 import contextlib
+import math
 from collections.abc import Mapping
 
 import attrs
@@ -9,6 +10,7 @@ from trivet_client import ConnectionRejected, Options
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, server_connections
 from trivet_deploy.admin.queries.sampling import ask_info
 from trivet_deploy.meter import Meter
+from trivet_deploy.model.info import stream_offset
 from trivet_wire.connection import ErrorReply
 
 
@@ -20,6 +22,12 @@ class Transfer:
     done: int
     total: int
     unit: str = "bytes"
+    # The total grows meanwhile, so only coming closer to it is progress.
+    is_chase: bool = False
+
+    @property
+    def progress(self) -> int:
+        return self.done - self.total if self.is_chase else self.done
 
     def show(self, meter: Meter, subject: str) -> None:
         meter.show(f"waiting for {subject} to {self.step}", self.done, self.total, self.unit)
@@ -33,7 +41,7 @@ class Advances:
 
     def note(self, step: str, done: int) -> bool:
         """Return whether this is progress."""
-        is_higher = done > self._highest.get(step, 0)
+        is_higher = done > self._highest.get(step, -math.inf)
         if is_higher:
             self._highest[step] = done
         return is_higher
@@ -53,15 +61,21 @@ def transfer_in(info: Mapping[str, str]) -> Transfer | None:
 
 
 async def ask_transfer(server: ServerConnection, options: Options) -> Transfer | None:
-    """Return None if a node neither loads nor copies, or does not tell. `options` are for its primary."""
+    """Return None if a node does not load, copy or catch up, or does not tell. `options` are for its primary."""
     transfer = None
     with contextlib.suppress(ErrorReply, ConnectionRejected, *UNREACHABLE):
         node = await ask_info(server)
         transfer = transfer_in(node.info)
-        if node.lacks_link and node.followed and not (transfer and transfer.done):
-            # Unless the snapshot is diskless, the replica gets nothing until its primary has written all of it.
+        # Unless the snapshot is diskless, the replica gets nothing until its primary has written all of it.
+        awaits_snapshot = node.lacks_link and not (transfer and transfer.done)
+        # After the copy, it needs the writes of the meantime to become a member.
+        awaits_writes = node.is_linked and node.info.get("sync_is_member") == "0"
+        if node.followed and (awaits_snapshot or awaits_writes):
             async with server_connections([("", node.followed)], options, server.runtime) as [primary]:
-                info = (await ask_info(primary, "persistence")).info
+                info = (await ask_info(primary, "replication" if awaits_writes else "persistence")).info
+            if awaits_writes:
+                done, total = stream_offset(node.info), stream_offset(info)
+                return Transfer("catch up with its primary", done, total, is_chase=True) if done < total else None
             if load := transfer_in(info):
                 return attrs.evolve(load, step="follow its primary, which loads its files")
             if total := int(info.get("current_save_keys_total", 0)):
