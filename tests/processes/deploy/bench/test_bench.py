@@ -90,10 +90,9 @@ def test_durable_writes_are_not_measured_without_strace(monkeypatch) -> None:
 
 @needs_redis
 @pytest.mark.release
+@pytest.mark.alone
 @pytest.mark.needs("haproxy")
-def test_the_proxy_is_compared_with_haproxy_and_holds_its_connections(monkeypatch) -> None:
-    # On a busy machine, thousands of links do not all open again within the proxy's `hold-timeout`.
-    monkeypatch.setattr("trivet_deploy.internal.bench.proxy.CONNECTIONS", 250)
+def test_the_proxy_is_compared_with_haproxy_and_holds_its_connections() -> None:
     figures = bench_proxy(sys.executable, 1, 0.004, "", Console(quiet=True))
     assert [row["peer"] for row in figures["summary"]] == [HAPROXY] * 10
     assert figures["connections"]["recovery_s"] > 0
