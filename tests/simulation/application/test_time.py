@@ -131,6 +131,17 @@ def test_a_slow_reply_is_not_skipped(server):
         assert time.monotonic() - began == pytest.approx(20, abs=0.01)
 
 
+@pytest.mark.parametrize("seed", range(3))
+def test_a_slow_link_delays_megabytes_only_once(seed):
+    value = bytes(8_000_000)
+    with LocalServer(server="simulated", seed=seed) as server, redis.Redis.from_url(server.url) as client:
+        client.ping()
+        with server.clients_slow(1000):
+            began = time.monotonic()
+            assert client.echo(value) == value
+            assert 2 < time.monotonic() - began < 2.5
+
+
 def test_a_function_beside_is_on_time(server):
     def later():
         server.environment.sleep(1000)

@@ -96,8 +96,9 @@ async def test_a_group_takes_megabytes_and_an_oversized_job_harms_no_other(shell
             results = await together(*(partial(timed, index) for index in range(21)))
     # The oversized job has up to five attempts, because the reset of a real socket can discard the server's reason.
     assert isinstance(results.pop(place)[0], ClientError)
-    # The first job leaves alone, which takes a round trip. The transfer of the others can take 2.2 s.
-    assert all(receipt.replicas == 1 and duration_s < 0.4 + 2.5 for receipt, duration_s in results)
+    assert {receipt.replicas for receipt, _ in results} == {1}
+    # The first job leaves alone, and all others follow in one group. So they need two round trips, and not a third.
+    assert max(duration_s for _, duration_s in results) < 3 * 0.4
 
 
 @pytest.mark.parametrize("sizes", [(2_200_000, 1_100_000), (1_100_000, 2_200_000)], ids=["first", "last"])

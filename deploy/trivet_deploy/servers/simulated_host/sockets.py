@@ -208,9 +208,7 @@ class Socket(_Base):
         if self.input:
             data = bytes(self.input[:size])
             del self.input[:size]
-            if self.other._is_full:
-                self.other._is_full = False
-                self.other.changed()
+            self.other.offer_room()
             return data
         self.check_connected()
         if not self._has_ended:
@@ -229,6 +227,12 @@ class Socket(_Base):
         piece = bytes(data[:room])
         self.output.send(piece)
         return len(piece)
+
+    def offer_room(self) -> None:
+        """Bytes have left the window. Wake the sender if it has filled that."""
+        if self._is_full:
+            self._is_full = False
+            self.changed()
 
     def sendmsg(self, buffers: Iterable[bytes | memoryview]) -> int:
         return self.send(b"".join(buffers))

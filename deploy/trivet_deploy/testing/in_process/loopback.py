@@ -14,7 +14,7 @@ from typing import Final
 from trivet_deploy.faults.exchanges import Exchange, Verdict
 from trivet_deploy.faults.rules import CLIENTS, Delays, LinkFaults, Rule, link_delays_s, rules_of_clients
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.servers.simulated_host.network import Network, Pipe, Signal
+from trivet_deploy.servers.simulated_host.network import Network, Signal
 from trivet_deploy.servers.simulated_host.scheduler import Scheduler, Timer
 from trivet_deploy.servers.simulated_host.sockets import Endpoint, Interface, Listener, Socket
 from trivet_wire.units import US_PER_S
@@ -70,12 +70,13 @@ class LoopbackInterface(Interface):
 
 
 class Gate:
-    """Passes on what a pipe delivers, `delay_s()` after its arrival. While something waits, it is in `holding`."""
+    """Passes on what a socket sends, `delay_s()` after its arrival. While something waits, it is in `holding`."""
 
     def __init__(
-        self, pipe: Pipe, scheduler: Scheduler, delay_s: Callable[[], float], holding: dict["Gate", None]
+        self, sender: Socket, scheduler: Scheduler, delay_s: Callable[[], float], holding: dict["Gate", None]
     ) -> None:
-        self._receive, pipe.receive = pipe.receive, self._arrive
+        self._sender = sender
+        self._receive, sender.output.receive = sender.output.receive, self._arrive
         self._scheduler = scheduler
         self._delay_s = delay_s
         self._holding = holding
@@ -83,9 +84,13 @@ class Gate:
         self._timer: Timer | None = None
 
     def _arrive(self, piece: bytes | Signal) -> None:
-        if not self._waiting and not self._delay_s():
+        delay_s = self._delay_s()
+        if not self._waiting and not delay_s:
             self._receive(piece)
             return
+        # A slow link does not limit the rate. If the sender waited for the receiver, each window would add the delay.
+        if delay_s != math.inf:
+            self._sender.offer_room()
         self._waiting.append((self._scheduler.now_us, piece))
         if len(self._waiting) == 1:
             self._holding[self] = None
@@ -180,7 +185,7 @@ class InProcessLinks(LinkFaults):
             return link_delays_s(self._delays, () if is_bus else self._rules, sender, receiver)[direction]
 
         for direction, end in enumerate((sock, sock.other)):
-            Gate(end.output, self._scheduler, partial(delay_s, direction), self._holding)
+            Gate(end, self._scheduler, partial(delay_s, direction), self._holding)
 
     def _apply(self) -> None:
         for watcher in list(self.watchers):
