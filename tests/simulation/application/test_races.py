@@ -9,10 +9,11 @@ import threading
 import time
 
 import pytest
+import redis
 
 from trivet_deploy import LocalServer
 from trivet_deploy.testing.in_process.simulated import real
-from trivet_deploy.testing.in_process.simulated.outside import Outside
+from trivet_deploy.testing.in_process.simulated.outside import Outside, _Patience
 from trivet_deploy.testing.in_process.simulated.stand_ins import clocks
 
 on_linux = pytest.mark.linux("the states of threads, or waitid()")
@@ -23,12 +24,15 @@ def at_looks(monkeypatch):
     """Call one function each time that the simulation has found no wait ready, before it looks outside."""
 
     def plan(*actions):
-        def look(*arguments):
+        def look(original, *arguments):
             next(left)()
-            return sets_pace(*arguments)
+            return original(*arguments)
 
-        left, sets_pace = itertools.chain(actions, itertools.repeat(nothing)), Outside.sets_pace
-        monkeypatch.setattr(Outside, "sets_pace", look)
+        left = itertools.chain(actions, itertools.repeat(nothing))
+        monkeypatch.setattr(Outside, "sets_pace", lambda *arguments: look(sets_pace, *arguments))
+        monkeypatch.setattr(_Patience, "lasts", lambda *arguments: look(lasts, *arguments))
+
+    sets_pace, lasts = Outside.sets_pace, _Patience.lasts
 
     return plan
 
@@ -96,6 +100,23 @@ def test_a_short_timeout_is_not_over_in_one_step():
         began_s = real.monotonic()
         assert not threading.Event().wait(0.08)
         assert real.monotonic() - began_s > 0.06
+
+
+def test_an_older_thread_gets_a_reply_while_a_skip_waits_for_it():
+    def ask():
+        gate.acquire()
+        real.sleep(0.1)
+        with redis.Redis.from_url(server.url, socket_timeout=5, retry=None) as client:
+            client.ping()
+        done.set()
+
+    gate = real.closed_lock()
+    threading.Thread(target=ask, daemon=True).start()
+    with LocalServer(server="simulated") as server:
+        time.sleep(10)
+        done = threading.Event()
+        gate.release()
+        assert seconds_until(done, 600) < 60
 
 
 @on_linux

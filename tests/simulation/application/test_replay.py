@@ -20,7 +20,7 @@ import trio
 
 from tests.support.pytest_project import PytestProject
 from trivet_client import clock
-from trivet_deploy import LocalServer, LocalServerError
+from trivet_deploy import LocalCluster, LocalServer, LocalServerError
 from trivet_node.shell.cron import Cron
 
 pytestmark = pytest.mark.long
@@ -103,6 +103,40 @@ def test_the_seed_gives_random_numbers_and_the_order_of_tasks():
     first = draws(1)
     assert first == draws(1)
     assert all(one != other for one, other in zip(first, draws(2), strict=True))
+
+
+def times_of_a_thread():
+    def work():
+        with redis.RedisCluster.from_url(cluster.url) as client:
+            for _ in range(3):
+                # Unless this time is skipped, the nodes exchange heartbeats, which change all later latencies.
+                time.sleep(0.4)
+                client.incr("n")
+                times.append(time.time())
+        done.set()
+
+    with LocalCluster(server="simulated", seed=1) as cluster:
+        times, done = [], threading.Event()
+        time.sleep(10)
+        threading.Thread(target=work).start()
+        done.wait()
+    return times
+
+
+@pytest.mark.parametrize("kind", ["idle", "working"])
+def test_an_older_thread_that_takes_no_part_does_not_change_the_run(kind):
+    def sleep():
+        while not has_ended.is_set():
+            time.sleep(0.01)
+
+    alone, has_ended = times_of_a_thread(), threading.Event()
+    older = threading.Thread(target=has_ended.wait if kind == "idle" else sleep)
+    older.start()
+    try:
+        assert times_of_a_thread() == alone
+    finally:
+        has_ended.set()
+        older.join()
 
 
 def state():

@@ -1,6 +1,9 @@
 """Real sockets, processes and threads. While the application may be waiting for one, time passes at its real pace.
 
 Otherwise a timeout of 30 seconds would be over before a database has had a millisecond to answer.
+
+A thread from before the simulation can end a wait, too. One that does not, such as an idle worker of a pool, must not
+change the run. So while a run can still repeat, the world takes its usual steps, and only delays each in real time.
 """
 
 import math
@@ -15,8 +18,9 @@ import psutil
 
 from trivet_deploy.testing.in_process.simulated import callers, leftovers, real
 from trivet_deploy.testing.in_process.simulated.stalls import wants_processor
-from trivet_deploy.testing.in_process.simulated.timeline import Timeline
+from trivet_deploy.testing.in_process.simulated.timeline import REAL_STEP_S, Timeline
 from trivet_deploy.testing.in_process.simulated.waits import Actor, Kind, Wait
+from trivet_wire.units import US_PER_S
 
 # After a contact with the outside, more can follow for so long.
 _AFTER_CONTACT_S: Final = 1.0
@@ -59,7 +63,10 @@ class Outside:
         self._processes[process] = real.monotonic() + _PATIENCE_S
 
     def sets_pace(self, waits: list[Wait], first: Actor, threads: dict[int, Actor], timeline: Timeline) -> bool:
-        """`first` has started the simulation. `threads` are the actors by the IDs of their threads."""
+        """Return whether virtual time must follow the real one. If not, call lets_pass() before the next step.
+
+        `first` has started the simulation. `threads` are the actors by the IDs of their threads.
+        """
         if first.is_away or any(wait.expects_outside() for wait in waits):
             return True
         long = [wait for wait in waits if wait.kind is not Kind.GROUP and not timeline.may_be_answered(wait.since_us)]
@@ -67,11 +74,26 @@ class Outside:
             return True
         wait = next((each for each in long if each.actor is first), None)
         if wait is None or not (wait.kind is Kind.THREAD or (wait.kind is Kind.LOOP and wait.until_us == math.inf)):
+            self._patience = None
             return False
         if self._patience is None or self._patience.wait is not wait:
             self._patience = _Patience(wait)
-        # A thread that looks idle, or is gone, may have ended the wait since the caller has checked that.
-        return self._patience.lasts(threads.copy()) or bool(wait.is_ready())
+        return bool(self.unrepeatable) and self._patience.lasts(threads.copy())
+
+    def lets_pass(self, waits: list[Wait], threads: dict[int, Actor], timeline: Timeline, duration_us: float) -> bool:
+        """Give older threads the real time of a step. Return False as soon as one has done something."""
+        if (patience := self._patience) is None:
+            return True
+        while patience.lasts(threads.copy()) and not patience.covers(duration_us):
+            real.sleep(REAL_STEP_S)
+            has_contact = self.is_recent() or timeline.submitted or timeline.has_ended
+            if has_contact or any(wait.can_end(timeline.scheduler.now_us) for wait in waits):
+                return False
+        # A thread that looks idle, or is gone, may have ended the wait since the last check.
+        if patience.wait.is_ready():
+            return False
+        patience.passed_us += duration_us
+        return True
 
     def _has_young_process(self) -> bool:
         for process, until_s in list(self._processes.items()):
@@ -94,6 +116,12 @@ class _Patience:
         # How long they have had, and the part of that in which all of them looked idle.
         self._given_s = self._idle_s = 0.0
         self._has_run_out = False
+        # The virtual time that lets_pass() has allowed.
+        self.passed_us = 0.0
+
+    def covers(self, duration_us: float) -> bool:
+        """Return whether virtual time would stay behind the real one after a step of this duration."""
+        return self.passed_us + duration_us <= self._given_s * US_PER_S
 
     def lasts(self, threads: dict[int, Actor]) -> bool:
         """Look at the threads. Call this before each step of the world."""

@@ -19,7 +19,7 @@ from trivet_wire.units import US_PER_S
 # The world runs in steps. They begin short, because a large request may be waiting for room, and then grow.
 _SHORTEST_STEP_US: Final = 1000
 _LONGEST_STEP_US: Final = 100_000
-_REAL_STEP_S: Final = 0.001
+REAL_STEP_S: Final = 0.001
 # The servers answer a request within this time.
 _ANSWER_US: Final = 5000
 # After so long with nothing but heartbeats, these will lead to nothing else.
@@ -132,19 +132,19 @@ class Timeline:
             while scheduler.next_us() == scheduler.now_us:
                 scheduler.run(0)
 
-    def advance(self, until_us: float, *, is_paced: bool, is_open: bool) -> bool:
+    def advance(self, until_us: float, may_pass: Callable[[float], bool], *, is_open: bool) -> bool:
         """Let some time pass, at most to `until_us`. Return False if nothing will ever end a wait.
 
+        `may_pass` gets the microseconds of each step or skip before it happens, and can block or forbid it.
         `is_open` says that no wait has a timeout, except for heartbeats.
         """
         scheduler = self.scheduler
         idle_us = scheduler.now_us - self._active_at_us
         step_us = min(max(idle_us, _SHORTEST_STEP_US), _LONGEST_STEP_US)
-        next_us = min(until_us, self._appointments[0][0]) if self._appointments else until_us
-        if is_paced:
-            self._run_paced(next_us)
-            return True
+        next_us = self._next_us(until_us)
         silent_us = self.awake_us - self._awake_at_us if is_open else 0
+        skip_us: float = 0
+        hurried_us = 0
         if idle_us >= MARGIN_US or silent_us > _HEARTBEATS_US:
             due_us = self.quiet.next_us()
             is_settled, is_busy = self.quiet.is_settled(), self.quiet.is_busy() or self.open_requests
@@ -155,33 +155,42 @@ class Timeline:
             is_silent = not self._appointments and silent_us > _SILENCE_US + self.quiet.round_trip_us()
             is_over = next_us == math.inf or (silent_us > _HEARTBEATS_US and not self._appointments)
             if due_us == math.inf and ((is_quiet and is_over) or is_silent):
-                return False
-            skip_us = min(next_us, due_us) - MARGIN_US - scheduler.now_us
-            if is_quiet and idle_us >= MARGIN_US and skip_us > 0:
-                self.quiet.skip(scheduler, int(skip_us))
+                return not may_pass(math.inf)
+            if is_quiet and idle_us >= MARGIN_US:
+                skip_us = max(min(next_us, due_us) - MARGIN_US - scheduler.now_us, 0)
         elif idle_us >= _ANSWER_US and self.awake_us >= _HURRY_AFTER_US:
-            self._hurry(int(min(next_us - scheduler.now_us, MARGIN_US - idle_us)))
-        self._run(min(step_us, next_us - scheduler.now_us))
+            skip_us = hurried_us = self._hurry_us(int(min(next_us - scheduler.now_us, MARGIN_US - idle_us)))
+        run_us = min(step_us, next_us - scheduler.now_us - skip_us)
+        if may_pass(skip_us + run_us):
+            if skip_us:
+                self.quiet.skip(scheduler, int(skip_us))
+                self._hurried_us += hurried_us
+            self._run(run_us)
         return True
 
-    def _hurry(self, duration_us: int) -> None:
-        """Skip a part of the margin after a request, if the servers have long had nothing to do but answer."""
+    def _next_us(self, until_us: float) -> float:
+        return min(until_us, self._appointments[0][0]) if self._appointments else until_us
+
+    def _hurry_us(self, duration_us: int) -> int:
+        """Return this part of the margin after a request if it can be skipped, else 0.
+
+        It can if the servers have long had nothing to do but answer.
+        """
         now_us, quiet = self.scheduler.now_us, self.quiet
         if duration_us <= 0 or self.open_requests or not quiet.is_settled(_HURRY_AFTER_US) or quiet.is_busy():
-            return
+            return 0
         if quiet.next_us() <= now_us + duration_us + MARGIN_US:
             self._stirred_until_us = now_us + duration_us + MARGIN_US + _ANSWER_US
-        elif now_us >= self._stirred_until_us:
-            quiet.skip(self.scheduler, duration_us)
-            self._hurried_us += duration_us
+        return duration_us if now_us >= self._stirred_until_us else 0
 
-    def _run_paced(self, next_us: float) -> None:
+    def follow_real_time(self, until_us: float) -> None:
+        """Let a little time pass at its real pace, at most to `until_us`. Such steps differ from run to run."""
         if self._real_us <= 0:
             began_s = real.monotonic()
-            real.sleep(_REAL_STEP_S)
+            real.sleep(REAL_STEP_S)
             self._real_us = min(int((real.monotonic() - began_s) * US_PER_S), _LONGEST_STEP_US)
         began_us = self.scheduler.now_us
-        self._run(min(self._real_us, next_us - began_us))
+        self._run(min(self._real_us, self._next_us(until_us) - began_us))
         self._real_us -= self.scheduler.now_us - began_us
         self.note_turn()
 

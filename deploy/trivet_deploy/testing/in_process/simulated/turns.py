@@ -398,12 +398,14 @@ class Turns:
         return any(wait.actor.green is None and wait.actor.thread_id == thread_id for wait in self._waits.copy())
 
     def _advance(self, waits: list[Wait]) -> None:
-        is_paced = self.outside.sets_pace(waits, self.first, self._threads, self.timeline)
+        outside, timeline = self.outside, self.timeline
         until_us = min((wait.until_us for wait in waits), default=math.inf)
-        is_open = all(wait.is_upkeep or wait.until_us == math.inf for wait in waits)
-        is_endless = not self.timeline.advance(until_us, is_paced=is_paced, is_open=is_open)
-        if is_endless and not self._fail(waits, endless_wait):
-            self.timeline.advance(until_us, is_paced=True, is_open=True)
+        if not outside.sets_pace(waits, self.first, self._threads, timeline):
+            is_open = all(wait.is_upkeep or wait.until_us == math.inf for wait in waits)
+            may_pass = partial(outside.lets_pass, waits, self._threads, timeline)
+            if timeline.advance(until_us, may_pass, is_open=is_open) or self._fail(waits, endless_wait):
+                return
+        timeline.follow_real_time(until_us)
 
     def _fail(self, waits: list[Wait], error: Callable[[list[Wait], list[str]], BaseException]) -> bool:
         """Let the first actor raise an error, or else another thread. Return False if no thread waits."""
