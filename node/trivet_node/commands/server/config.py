@@ -143,10 +143,13 @@ def _apply(server: Server, values: dict[str, Any], before: dict[str, Any]) -> tu
     if failure is not None:
         _assign(server, before, changed)
         server.drivers.config.apply(changed)
-    elif "aof_history_seconds" in changed or "aof_history_max_size" in changed:
+        return failure
+    # These come last, because the old values cannot undo them: they replace passwords, and drop receipts or files.
+    apply_settings(server, changed)
+    if "aof_history_seconds" in changed or "aof_history_max_size" in changed:
         server.config.has_history_setting |= "aof_history_seconds" in changed
         aof_history.apply_settings(server)
-    return failure
+    return None
 
 
 def _sync_failure(server: Server, changed: list[str]) -> tuple[str, str] | None:
@@ -164,7 +167,6 @@ def _sync_failure(server: Server, changed: list[str]) -> tuple[str, str] | None:
 def _assign(server: Server, values: dict[str, Any], attributes: list[str]) -> None:
     for attribute in attributes:
         setattr(server.config, attribute, values[attribute])
-    apply_settings(server, attributes)
 
 
 def _warn_without_effect(server: Server, rows: list[tuple[str, Setting]]) -> None:

@@ -172,6 +172,14 @@ def test_each_setting_of_the_cluster_applies_without_a_change_of_another(owner: 
     assert owner.state.myself.metadata["tls-port"] == "7200"
 
 
+@pytest.mark.parametrize("name", ["port", "tls-port"])
+def test_a_port_that_is_in_use_is_never_announced(owner: TestClusterNode, name: str) -> None:
+    owner.host.effects.clear()
+    owner.host.settings_errors = [(name.replace("-", "_"), "in use")]
+    assert owner.run(f"CONFIG SET {name} 7100").endswith("in use")
+    assert owner.host.effects == []
+
+
 def test_the_bus_keeps_the_port_on_which_it_listens(owner: TestClusterNode) -> None:
     bus_port = owner.state.myself.bus_port
     owner.run("CONFIG SET port 7100")

@@ -60,6 +60,28 @@ def test_settings_that_the_host_refuses_are_restored() -> None:
     assert node.host.changed_settings == [["hz", "port"], ["hz", "port"]]
 
 
+def run_refused(node, setting):
+    node.host.settings_errors = [("port", "in use")]
+    assert node.run(f"CONFIG SET {setting} port 80") == failed("port", "in use")
+
+
+def test_a_refused_change_keeps_the_passwords_of_the_default_user():
+    node = TestNode()
+    node.run("ACL SETUSER default >secret")
+    run_refused(node, "requirepass other")
+    assert node.connect().run("PING").startswith("NOAUTH")
+    assert node.connect().run("AUTH secret") == b"OK"
+
+
+def test_a_refused_change_keeps_the_backlog():
+    node = TestNode(Config(repl_backlog_size=1_000_000))
+    node.record_stream(1_000_000)
+    node.call("SET", "key", bytes(100_000))
+    before = node.first.info("replication")["repl_backlog_histlen"]
+    run_refused(node, "repl-backlog-size 16kb")
+    assert node.first.info("replication")["repl_backlog_histlen"] == before
+
+
 # Python refuses to convert so many digits to a number.
 MANY_DIGITS = "9" * 5000
 
