@@ -71,8 +71,13 @@ def sync_problem(info: Mapping[str, str]) -> str:
     return _no_member(info) if info.get("replication_mode") == SYNC else ""
 
 
+def is_no_member(info: Mapping[str, str]) -> bool:
+    """Return whether a node is in a synchronous shard, but not among its members."""
+    return info.get("sync_is_member") == "0"
+
+
 def _no_member(info: Mapping[str, str]) -> str:
-    return ": ".join(filter(None, ("no member", info.get("sync_reason")))) if info.get("sync_is_member") == "0" else ""
+    return ": ".join(filter(None, ("no member", info.get("sync_reason")))) if is_no_member(info) else ""
 
 
 def sync_state(info: Mapping[str, str]) -> str:

@@ -20,7 +20,7 @@ from trivet_deploy.admin.queries.connection import ConnectionPool, ServerConnect
 from trivet_deploy.admin.queries.sampling import ask_info, ask_node
 from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView
-from trivet_deploy.model.info import key_counts, member_addresses, unix_ms
+from trivet_deploy.model.info import is_no_member, key_counts, member_addresses, unix_ms
 from trivet_deploy.model.sample import NodeSample
 from trivet_node.cluster.slots import range_of_slots
 from trivet_node.persistence.rdb_reader import Record
@@ -178,7 +178,7 @@ class Servers:
         """Raise BackupError if a node waits for the members of its synchronous shard, and none of them answers."""
         for address in self._entries:
             info = await self._replication_of(address)
-            if info.get("sync_state") == "waiting" and info["sync_is_member"] == "0":
+            if info.get("sync_state") == "waiting" and is_no_member(info):
                 members = [each for each in member_addresses(info) if each != str(address)]
                 if members and not any([await self._replication_of(parse_address(each)) for each in members]):
                     raise BackupError(

@@ -10,7 +10,8 @@ from trivet_client import ConnectionRejected, Options
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, server_connections
 from trivet_deploy.admin.queries.sampling import ask_info
 from trivet_deploy.meter import Meter
-from trivet_deploy.model.info import stream_offset
+from trivet_deploy.model.info import is_no_member, stream_offset
+from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 
 
@@ -62,22 +63,29 @@ def transfer_in(info: Mapping[str, str]) -> Transfer | None:
 
 async def ask_transfer(server: ServerConnection, options: Options) -> Transfer | None:
     """Return None if a node does not load, copy or catch up, or does not tell. `options` are for its primary."""
+
+    async def ask_primary(address: Address, section: str) -> Mapping[str, str]:
+        async with server_connections([("", address)], options, server.runtime) as [primary]:
+            return (await ask_info(primary, section)).info
+
     transfer = None
     with contextlib.suppress(ErrorReply, ConnectionRejected, *UNREACHABLE):
         node = await ask_info(server)
         transfer = transfer_in(node.info)
-        # Unless the snapshot is diskless, the replica gets nothing until its primary has written all of it.
-        awaits_snapshot = node.lacks_link and not (transfer and transfer.done)
-        # After the copy, it needs the writes of the meantime to become a member.
-        awaits_writes = node.is_linked and node.info.get("sync_is_member") == "0"
-        if node.followed and (awaits_snapshot or awaits_writes):
-            async with server_connections([("", node.followed)], options, server.runtime) as [primary]:
-                info = (await ask_info(primary, "replication" if awaits_writes else "persistence")).info
-            if awaits_writes:
-                done, total = stream_offset(node.info), stream_offset(info)
-                return Transfer("catch up with its primary", done, total, is_chase=True) if done < total else None
-            if load := transfer_in(info):
-                return attrs.evolve(load, step="follow its primary, which loads its files")
-            if total := int(info.get("current_save_keys_total", 0)):
-                return Transfer("get its primary's snapshot", int(info["current_save_keys_processed"]), total, "keys")
+        if node.followed and node.is_linked and is_no_member(node.info):
+            # After the copy, the replica needs the writes of the meantime to become a member.
+            done, total = stream_offset(node.info), stream_offset(await ask_primary(node.followed, "replication"))
+            return Transfer("catch up with its primary", done, total, is_chase=True) if done < total else None
+        if node.followed and node.lacks_link and not (transfer and transfer.done):
+            # Unless the snapshot is diskless, the replica gets nothing until its primary has written all of it.
+            return _preparation_in(await ask_primary(node.followed, "persistence")) or transfer
     return transfer
+
+
+def _preparation_in(info: Mapping[str, str]) -> Transfer | None:
+    """Return what a primary does before it can send its data, according to its INFO."""
+    if load := transfer_in(info):
+        return attrs.evolve(load, step="follow its primary, which loads its files")
+    if total := int(info.get("current_save_keys_total", 0)):
+        return Transfer("get its primary's snapshot", int(info["current_save_keys_processed"]), total, "keys")
+    return None
