@@ -4,6 +4,7 @@ import pytest
 
 from tests.simulation.operating import MESSAGES_MS
 from trivet_deploy.internal.selftest.system import Deployment
+from trivet_wire.reply_reader import ErrorReply
 
 pytestmark = pytest.mark.long
 
@@ -165,8 +166,24 @@ def test_a_successor_with_an_old_snapshot_asks_the_former_primary_after_a_long_l
     assert system.call(primary, "GET", "b") == b"1"
 
 
-def test_keys_that_expire_without_a_majority_do_not_hide_the_newer_data_of_a_replica(simulate):
-    """Their deletions would raise the offset of the restarted primary above that of its replica."""
+_WRITE_WITHOUT_KEYS = pytest.mark.xfail(strict=True, reason="as in Valkey, it runs while the cluster is down")
+_LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ("PING",),
+        ("SCAN", 0, "COUNT", 1000),
+        ("RANDOMKEY",),
+        ("WAIT", 1, 10),
+        ("WAITAOF", 0, 1, 10),
+        pytest.param(("FUNCTION", "LOAD", _LIBRARY), marks=_WRITE_WITHOUT_KEYS),
+    ],
+    ids=lambda command: command[0],
+)
+def test_a_restarted_primary_without_a_majority_does_not_hide_the_newer_data_of_a_replica(simulate, command):
+    """The deletions of expired keys, or a request for acknowledgements, would raise its offset above the replica's."""
     system = simulate(Deployment(shards=2, sentinels=0, mode="async", appendfsync=""))
     (primary, _), others = system.shards
     for number in range(10):
@@ -178,6 +195,7 @@ def test_keys_that_expire_without_a_majority_do_not_hide_the_newer_data_of_a_rep
         node.kill()
     primary.start()
     system.world.run(5000)
+    assert not isinstance(system.call(primary, *command), ErrorReply)
     system.heal()
     system.wait_until_whole()
     (successor,) = [node for node in system.shards[0] if node.is_primary]

@@ -55,7 +55,7 @@ def _derive(server: Server) -> None:
     has_receivers = _has_receivers(server)
     server.propagation.set_needed(has_receivers)
     server.keyspace.report_expired = has_receivers
-    _update_expire_mode(server)
+    update_expire_mode(server)
     _replicate_expiry(server)
     server.aof.history.may_have_new_state = True
 
@@ -73,16 +73,17 @@ def _has_receivers(server: Server) -> bool:
 def end_frozen_view(server: Server) -> None:
     """Let commands see what the node has learned during the last one. Call this when no command runs."""
     server.frozen_view = None
-    _update_expire_mode(server)
+    update_expire_mode(server)
 
 
-def _update_expire_mode(server: Server) -> None:
+def update_expire_mode(server: Server) -> None:
+    """Decide whether expired keys are deleted or only hidden. Call this also after each step of the cluster."""
     if server.keyspace.expire_mode == EXPIRE_WAITS:
         # The primary's stream or a file is being applied.
         return
     # A replica deletes an expired key only when its primary does. A pause must not change any data.
-    is_replica = server.role.is_replica
-    keeps_expired = is_replica or server.checks & (CHECK_PAUSED | CHECK_SUSPENDED) != 0
+    is_paused = server.checks & (CHECK_PAUSED | CHECK_SUSPENDED) != 0
+    keeps_expired = server.role.is_replica or is_paused or server.must_keep_offset()
     server.keyspace.expire_mode = EXPIRE_HIDES if keeps_expired else EXPIRE_DELETES
 
 

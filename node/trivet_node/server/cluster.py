@@ -56,6 +56,7 @@ from trivet_node.keyspace.slot_migration import break_watches, drop_slots
 from trivet_node.replication.history import NO_ID
 from trivet_node.replication.primary_link import CONNECTED
 from trivet_node.replication.role import Cause
+from trivet_node.server.checks import update_expire_mode
 from trivet_node.server.connections import pause
 from trivet_node.server.connections.pubsub import close_shard_channel, deliver, deliver_to_shard
 from trivet_node.server.failover import promotion, roles
@@ -563,6 +564,7 @@ def _apply_state(server: Server, state: ClusterState) -> None:
     """Update which slots are served and whether writes must wait. Remove the statistics of the slots that are lost."""
     server.served_slots = state.served_slots
     _hold_writes(server, state.must_hold_writes())
+    update_expire_mode(server)
     aof_history.record_state(server)
     stats = server.monitoring.slot_stats
     if stats is not None:

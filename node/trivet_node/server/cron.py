@@ -43,7 +43,7 @@ def tick(server: Server, now_ms: int) -> bool:
         return False
     if server.checks & CHECK_PAUSED != 0:
         pause.end_due_pauses(server)
-    more = not server.must_keep_offset() and _expire_keys(server)
+    more = _expire_keys(server)
     if _free_values(server):
         more = True
     elif keyspace.lazyfree.memory_is_due(keyspace.size):

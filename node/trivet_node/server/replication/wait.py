@@ -9,7 +9,7 @@ from trivet_node.clients.client import Client
 from trivet_node.replication.replicas import Replicas
 from trivet_node.server.persistence import aof
 from trivet_node.server.propagation import feed_stream
-from trivet_node.server.state import CHECK_PAUSED, CHECK_SUSPENDED, Server
+from trivet_node.server.state import Server
 from trivet_wire.replies import encode_command
 
 _NO_AOF: Final = b"ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."
@@ -66,11 +66,11 @@ class AofWait(Wait):
 def request_acknowledgements(server: Server) -> None:
     """Send `REPLCONF GETACK` to all replicas, unless nothing was written since the last one.
 
-    While clients are paused, send nothing: the replicas acknowledge by themselves once a second.
+    While the stream must not grow, send nothing: the replicas acknowledge by themselves once a second.
     """
     replication = server.replication
     replication.may_have_waits = True
-    if server.checks & (CHECK_PAUSED | CHECK_SUSPENDED) == 0 and replication.getack_offset < replication.history.offset:
+    if replication.getack_offset < replication.history.offset and not server.is_stream_stopped():
         feed_stream(server, encode_command([b"REPLCONF", b"GETACK", b"*"]), has_write=False)
         aof.record_point(server)
         replication.getack_offset = replication.history.offset
