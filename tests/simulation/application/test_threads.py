@@ -117,6 +117,41 @@ def test_an_older_thread_uses_the_servers():
         assert any("The thread older" in each and __file__ in each for each in SimulatedRunner.current.unrepeatable)
 
 
+def test_time_passes_for_an_older_thread_that_uses_a_connection_of_the_test():
+    def work():
+        gate.acquire()
+        client.set("key", 1, px=1500)
+        real.sleep(3)
+        results.append(client.get("key"))
+        done.set()
+
+    gate, results = real.closed_lock(), []
+    threading.Thread(target=work, name="older", daemon=True).start()
+    with LocalServer(server="simulated") as server, redis.Redis.from_url(server.url) as client:
+        client.ping()
+        time.sleep(10)
+        done = threading.Event()
+        gate.release()
+        assert done.wait(600) and results == [None]
+        assert any("The thread older" in each and __file__ in each for each in SimulatedRunner.current.unrepeatable)
+
+
+def test_the_report_names_a_wait_that_an_older_thread_has_ended():
+    def work():
+        gate.acquire()
+        real.sleep(0.05)
+        done.set()
+
+    gate = real.closed_lock()
+    threading.Thread(target=work, daemon=True).start()
+    with LocalServer(server="simulated"):
+        time.sleep(10)
+        done = threading.Event()
+        gate.release()
+        assert done.wait(600)
+        assert any(f"ended the wait at {__file__}" in each for each in SimulatedRunner.current.unrepeatable)
+
+
 def test_the_others_go_on_while_the_first_thread_blocks_unseen():
     def work():
         with lock:

@@ -86,14 +86,20 @@ class Outside:
             return True
         while patience.lasts(threads.copy()) and not patience.covers(duration_us):
             real.sleep(REAL_STEP_S)
-            has_contact = self.is_recent() or timeline.submitted or timeline.has_ended
-            if has_contact or any(wait.can_end(timeline.scheduler.now_us) for wait in waits):
+            if self.is_recent() or timeline.submitted or timeline.has_ended or self._has_ended_any(waits):
                 return False
         # A thread that looks idle, or is gone, may have ended the wait since the last check.
-        if patience.wait.is_ready():
+        if self._has_ended_any([patience.wait]):
             return False
         patience.passed_us += duration_us
         return True
+
+    def _has_ended_any(self, waits: list[Wait]) -> bool:
+        """No actor has run since these waits were checked, so only something outside can have ended one."""
+        has_ended = any(wait.is_ready() for wait in waits)
+        if has_ended:
+            self.note("Something outside the simulation, such as an older thread, ended the wait at {place}.")
+        return has_ended
 
     def _has_young_process(self) -> bool:
         for process, until_s in list(self._processes.items()):

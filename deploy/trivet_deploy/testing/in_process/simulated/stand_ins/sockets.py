@@ -19,7 +19,7 @@ from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.simulated_host.errors import os_error
 from trivet_deploy.testing.addresses import redirected
 from trivet_deploy.testing.in_process.clients import ClientSockets
-from trivet_deploy.testing.in_process.simulated import callers, leftovers, real
+from trivet_deploy.testing.in_process.simulated import callers, real
 from trivet_deploy.testing.in_process.simulated.findings import Findings
 from trivet_deploy.testing.in_process.simulated.stand_ins.descriptors import Usage, addresses_of, take_error, usage_of
 from trivet_deploy.testing.in_process.simulated.stand_ins.patches import replace
@@ -180,9 +180,9 @@ def _waited(sock: socket.socket, events: int, flags: int = 0, *, is_listener: bo
     """Wait until a call would not block, and return True; False if the real call is to wait. Raises TimeoutError."""
     turns = _joined_for(sock)
     if turns is None:
-        if Turns.current is not None and addresses_of(sock) is not None:
-            leftovers.keep_out()
-            Turns.current.outside.touch()
+        if (current := Turns.current) is not None and addresses_of(sock) is not None and not current.is_inside():
+            current.admit()
+            current.outside.touch()
         return False
     usage, timeout_s = usage_of(sock), sock.gettimeout()
     if events == select.POLLOUT and usage.addresses is not None:
