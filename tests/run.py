@@ -301,7 +301,7 @@ def fetch_programs(run: Run, stage: str) -> None:
     """Install what the tests of a stage need now, so that the downloads do not count for their timeouts."""
     packages = [*tools.NEWER_SERVERS.values(), tools.REPORTED_REDIS, tools.KUBECTL, *tools.WORKFLOW_CHECKERS]
     if stage not in TIERS["long"]:
-        packages += [tools.OTHER_PYTHON, tools.NEWER_COMPOSE]
+        packages += [tools.OTHER_PYTHON, tools.NEWER_COMPOSE, tools.ETCD]
     for package, version in packages:
         if tools.install_from_conda(package, version) is None:
             run.missing(f"tests with {package} {version}: micromamba is missing, or could not install it")

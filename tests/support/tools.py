@@ -34,7 +34,8 @@ REPORTED_REDIS = ("redis-server", "7.4")
 OTHER_PYTHON = ("python", "3.14")
 # lupa has no wheel for it yet.
 NEWEST_PYTHON = ("python", "3.15")
-KUBERNETES_PACKAGES = (("kubernetes", "1.34"), ("etcd", "3.4"), ("coredns", "1.8"))
+ETCD = ("etcd", "3.4")
+KUBERNETES_PACKAGES = (("kubernetes", "1.34"), ETCD, ("coredns", "1.8"))
 KUBECTL = ("kubernetes-client", "1.34")
 # Debian 12 has only version 1.
 NEWER_COMPOSE = ("docker-compose", "5")
