@@ -516,7 +516,7 @@ def test_a_receipt_that_shows_a_value_waits_for_the_disk_when_its_write_gets_the
 
 
 def test_the_stream_to_a_returned_replica_waits_for_the_disk_when_an_earlier_write_gets_the_reply(simulate):
-    """`Link._check_stream()` passes over a replica that has acknowledged nothing, because it cannot take over."""
+    """`Link._check_stream()` passes over a replica that has connected since the write: it cannot take over."""
     stage = Stage(simulate(Deployment(replicas=2, appendfsync="always")))
     primary, away = stage.primary, stage.system.nodes[2]
     away.kill()
@@ -539,6 +539,33 @@ def test_the_stream_to_a_returned_replica_waits_for_the_disk_when_an_earlier_wri
         stage.ask(primary, "SET", key, 1)
         stage.run(10)
     stage.reach(primary, "partial synchronization: the primary has accepted it")
+    assert not write.succeeded
+    stage.expect(lambda: write.succeeded, "the reply")
+    stage.check()
+
+
+def test_the_stream_after_a_snapshot_waits_for_the_disk_when_an_earlier_write_gets_the_reply(simulate):
+    """The replica has acknowledged its snapshot, but its stream has begun only while the reply waited."""
+    stage = Stage(simulate(Deployment(replicas=2, appendfsync="always")))
+    primary, away = stage.primary, stage.system.nodes[2]
+    away.kill()
+    stage.reach(primary, "sync: the primary has removed a member")
+    # These exceed the backlog, so that the replica needs a snapshot.
+    stage.system.call(primary, "CONFIG", "SET", "repl-backlog-size", "16kb")
+    for _ in range(3):
+        stage.system.call(primary, "SET", "large", "x" * 70_000)
+    away.start()
+    stage.reach(primary, "full synchronization: the primary has taken the snapshot")
+    away.pause()
+    stage.run(300)
+    primary.storage.sync_ms, stage.replica.storage.sync_ms = 50, 90
+    write = stage.append(primary)
+    stage.run(35)
+    for key in ("first", "second"):
+        stage.ask(primary, "SET", key, 1)
+        stage.run(10)
+    away.resume()
+    stage.reach(primary, "full synchronization: the primary has sent the snapshot, but not the stream")
     assert not write.succeeded
     stage.expect(lambda: write.succeeded, "the reply")
     stage.check()

@@ -9,6 +9,7 @@ from trivet_deploy.servers.simulated_host.clients import ClientMachine
 from trivet_deploy.servers.simulated_host.machine import BrokenRule
 from trivet_deploy.servers.simulated_host.servers import SimulatedNode
 from trivet_deploy.servers.simulated_host.sockets import Socket
+from trivet_node.replication.replicas import ONLINE
 from trivet_wire.connection import Argument, Connection, ErrorReply, Reply, encode_request
 from trivet_wire.host.sockets import READABLE
 from trivet_wire.host.streams import Stream
@@ -33,13 +34,18 @@ class Link:
         self.socket = cast(Socket, stream.sock)
         self._connection = Connection(stream)
         self.socket.other.send_watcher = self._check_stream
+        self._note_followers()
+
+    def _note_followers(self) -> None:
+        replicas = self.node.server.replication.replicas.in_state(ONLINE) if self.value and self.node.is_ready else []
+        self._followers = [replica for replica in replicas if replica.acknowledged]
 
     def _check_stream(self) -> None:
         """The node is about to reply. If its process ends right after that, its replicas must get the write."""
         replication, value = self.node.server.replication, self.value + b","
         for replica in replication.replicas.connected if self.value else ():
-            if self.node.server.held_replies.is_on and not replica.acknowledged:
-                # It has connected while the reply waited for the members, which alone can take over.
+            if self.node.server.held_replies.is_on and replica not in self._followers:
+                # Its stream has begun while the reply waited for the members, which alone can take over.
                 continue
             unsent = replica.client.reply.take()
             replica.client.reply.raw(unsent)
@@ -51,6 +57,7 @@ class Link:
 
     async def exchange(self, requests: Sequence[Request], replies: int) -> list[Reply]:
         """Send a pipeline, and return this number of replies. Raises OSError."""
+        self._note_followers()
         await self._connection.send(b"".join(map(encode_request, requests)))
         return [await self._connection.receive() for _ in range(replies)]
 
