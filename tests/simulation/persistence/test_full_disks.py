@@ -180,3 +180,17 @@ def test_a_node_of_a_cluster_saves_its_file_on_a_full_disk(simulate):
     demand(system, primary, "CLUSTER", "SAVECONFIG")
     primary.lose_power(loses_all_unsynced=True)
     assert b" connected 1-" in primary.storage.files()["nodes.conf"]
+
+
+@pytest.mark.long
+@pytest.mark.xfail(strict=True, reason="a failed snapshot is repeated only at a save point, which needs a change")
+def test_a_primary_without_changes_returns_to_its_shard_after_a_failed_snapshot(simulate):
+    """It answers PING with MISCONF, so the sentinels replace it, and do not make it a replica while that lasts."""
+    system = simulate(Deployment(mode="async", appendfsync="", settings={"save": "2 1"}))
+    primary, replica = system.nodes
+    assert system.call(primary, "SAVE") == b"OK"
+    primary.storage.write_error = errno.ENOSPC
+    system.call(primary, "BGSAVE")
+    system.expect(lambda: replica.is_primary, "the failover")
+    primary.storage.write_error = 0
+    system.wait_until_whole()
