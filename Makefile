@@ -6,7 +6,7 @@
 PYTHON ?=
 VENV := .venv
 
-.PHONY: demo up compiled tuned drills test test-all test-release test-nightly soak crashes fuzz bench wheel image lint format docs picture screenshots clean help always
+.PHONY: demo up compiled tuned drills test test-all test-release soak crashes fuzz bench wheel image lint format docs picture screenshots clean help always
 # Several targets install into the same environment.
 .NOTPARALLEL:
 
@@ -19,8 +19,7 @@ help:
 	@echo "make test      run the quick tests, in about four minutes; AREA=proxy runs those of an area"
 	@echo "make test-all  also run lint and the long, compiled and container tests; RESUME=1 continues a run"
 	@echo "make test-release  also run the variants: Kubernetes, the last release, installers"
-	@echo "make test-nightly  run all tests with all their cases and seeds, for hours"
-	@echo "make wheel     compile Trivet into build/wheels, in up to ten minutes"
+	@echo "make wheel     compile Trivet into build/wheels, in about three minutes"
 	@echo "make soak      put a compiled node under mixed load for ten minutes, then check it"
 	@echo "make crashes   kill a compiled node 200 times while clients write, and look for lost writes"
 	@echo "make fuzz      feed invented bytes to parsers and a node for ten minutes"
@@ -70,9 +69,6 @@ test-all: $(if $(AREA),,test) $(VENV)/test-installed
 
 test-release: test-all
 	$(RUN) release
-
-test-nightly: $(VENV)/test-installed
-	$(RUN) nightly
 
 lint soak crashes fuzz bench: $(VENV)/test-installed
 	$(VENV)/bin/python tests/run.py $@

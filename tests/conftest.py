@@ -3,7 +3,6 @@
 import functools
 import gc
 import time
-from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
@@ -49,7 +48,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     for tier in tiers.TIERS[1:]:
-        config.addinivalue_line("markers", f"{tier}(but_first, but_every): the test runs in the {tier} tier")
+        config.addinivalue_line("markers", f"{tier}: the test runs in the {tier} tier")
     config.addinivalue_line("markers", "alone: no other test runs meanwhile, and the image is built before")
     config.addinivalue_line("markers", "interpreted: it replaces functions or tests only interpreted code")
     # With the default of 700 objects, the garbage collector takes 7% of the time.
@@ -92,25 +91,23 @@ def pytest_make_collect_report(collector: pytest.Collector):
 
 def _is_chosen(item: pytest.Item, stage: str | None, area: str | None) -> bool:
     path = _name_of(item.path)
-    traits = {*(marker.name for marker in item.iter_markers()), *item.fixturenames}
+    traits = {marker.name for marker in item.iter_markers()} | ({"time_limit"} & set(item.fixturenames))
     if (latest := item.config.getoption("up_to", None)) and tiers.TIERS.index(item.tier) > tiers.TIERS.index(latest):
         return False
     if area and not tiers.is_in_area(area, path, item.originalname):
         return False
     if stage:
-        return stage in tiers.stages_of(path, item.tier, traits)
+        return stage in tiers.stages_of(path, traits)
     return not area or (item.tier in ("quick", "long") and "alone" not in traits)
 
 
-# `-k` removes cases in the same hook, which must not change the tiers of the others.
-@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Give each test its tier, keep the chosen tests, and put the folders with slow files first."""
     stage, area = config.getoption("stage", None), config.getoption("area", None)
-    ranks, cases = {}, defaultdict(tiers.Cases)
+    ranks = {}
     for item in items:
         path = _name_of(item.path)
-        item.tier = cases[path, item.originalname].next_tier(item.iter_markers())
+        item.tier = tiers.tier_of({marker.name for marker in item.iter_markers()})
         if item.tier != "quick" and path.startswith(_BESIDE_REDIS):
             item.add_marker(pytest.mark.needs("redis-server"))
         if path.startswith(_WITH_WHOLE_PATH):

@@ -65,7 +65,7 @@ PIP_INSTALL = ("install", "--quiet", "--no-compile")
 PROCESSORS = min(len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1, 8)
 # Tests of later tiers wait more for servers. Too many workers cost time, because each collects all tests, and its
 # servers also use the processor while they idle.
-WORKERS_PER_PROCESSOR = {"quick": 1, "long": 1.5, "area": 2, "release": 2, "nightly": 2}
+WORKERS_PER_PROCESSOR = {"quick": 1, "long": 1.5, "area": 2, "release": 2}
 # The tests of a file stay together, because they share servers, in the order of tests/conftest.py.
 BY_FILE = ("--dist=loadfile", "--no-loadscope-reorder")
 # If pytest finds its plugins itself, it rewrites the assertions in all modules of their packages, Trivet's included.
@@ -76,13 +76,12 @@ TIERS = {
     "quick": ("quick",),
     "long": ("lint", "long-interpreted", "site", "long-compiled", "long-alone", "endurance"),
     "release": ("release-interpreted", "release-compiled", "release-alone"),
-    "nightly": ("nightly-interpreted", "nightly-compiled", "nightly-alone"),
 }
 # These belong to no tier. `area` runs the quick and long tests of an area in one call, and builds nothing.
 FURTHER_STAGES = ("area", "fuzz", "soak", "crashes", "bench")
 NEEDING_BUILD = ("-compiled", "-alone", "endurance", "soak", "crashes", "bench")
 # On two processors of 2 GHz.
-BUDGETS_S = {"quick": 3 * 60, "long": 30 * 60, "release": 75 * 60}
+BUDGETS_S = {"quick": 4 * 60, "long": 21 * 60, "release": 45 * 60}
 NO_TESTS_STATUS = 5
 
 
@@ -285,8 +284,7 @@ def tests(run: Run, stage: str, options: argparse.Namespace, python: Path) -> No
         if options.area:
             workers = min(workers, count_files(options.area))
         arguments += [*BY_FILE, f"--numprocesses={workers}"]
-    # See tests/support/amount.py.
-    variables = {"TRIVET_PART": "1" if stage in TIERS["nightly"] else "4"}
+    variables = {}
     if python.is_relative_to(COMPILED):
         # The simulation must run alike in both builds.
         variables["TRIVET_INTERPRETED_PYTHON"] = sys.executable

@@ -8,7 +8,6 @@ import re
 import shutil
 import subprocess
 import sys
-from collections import defaultdict
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -24,48 +23,39 @@ import json, sys, pytest
 class Listing:
     def pytest_collection_finish(self, session):
         with open(sys.argv[1], "w") as file:
-            json.dump({item.nodeid: [item.tier, traits_of(item)] for item in session.items}, file)
+            json.dump({item.nodeid: traits_of(item) for item in session.items}, file)
 
 def traits_of(item):
-    return [*item.fixturenames, *(marker.name for marker in item.iter_markers())]
+    return [*({"time_limit"} & set(item.fixturenames)), *(marker.name for marker in item.iter_markers())]
 
-sys.exit(pytest.main(["--collect-only", "-qqq", *sys.argv[2:]], [Listing()]))
+sys.exit(pytest.main(["--collect-only", "-qqq"], [Listing()]))
 """
 
 
-def collect(directory, *options):
-    """Return the tier and the traits of each test that pytest would run, by the test's ID without "tests/"."""
-    command = [sys.executable, "-c", COLLECT, directory / "tests.json", *options]
-    environment = os.environ | {"TRIVET_PART": "4", "PYTHONHASHSEED": "0"}
+def collect(directory):
+    """Return the traits of each test that pytest would run, by the test's ID without "tests/"."""
+    command = [sys.executable, "-c", COLLECT, directory / "tests.json"]
+    environment = os.environ | {"PYTHONHASHSEED": "0"}
     done = subprocess.run(command, cwd=TESTS.parent, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     listed = json.loads((directory / "tests.json").read_text())
-    return {name.removeprefix("tests/"): (tier, set(traits)) for name, (tier, traits) in listed.items()}
+    return {name.removeprefix("tests/"): set(traits) for name, traits in listed.items()}
 
 
 @pytest.mark.parametrize(
-    ("markers", "expected"),
-    [
-        ([], "qqqqqqq"),
-        ([pytest.mark.long, pytest.mark.release], "rrrrrrr"),
-        ([pytest.mark.long(but_every=3)], "qllqllq"),
-        ([pytest.mark.release(but_first=2), pytest.mark.long], "llrrrrr"),
-        ([pytest.mark.nightly(but_every=2), pytest.mark.release(but_first=2), pytest.mark.long], "llrnrnr"),
-        ([pytest.mark.long(but_first=3), pytest.mark.long(but_first=1)], "qqqllll"),
-        ([pytest.mark.long(but_first=1), pytest.mark.release], "rrrrrrr"),
-    ],
+    ("markers", "tier"),
+    [({"alone"}, "quick"), ({"long"}, "long"), ({"release"}, "release"), ({"long", "release"}, "release")],
 )
-def test_the_markers_give_each_case_its_tier(markers, expected):
-    cases = tiers.Cases()
-    assert "".join(cases.next_tier(markers)[0] for _ in expected) == expected
+def test_the_latest_marker_gives_the_tier(markers, tier):
+    assert tiers.tier_of(markers) == tier
 
 
-def test_the_gate_runs_each_of_its_tests_once_and_the_night_runs_all():
+def test_the_gate_runs_each_of_its_tests_once():
     traits = ("interpreted", "alone", "time_limit")
     choices = [set(each) for count in range(4) for each in itertools.combinations(traits, count)]
     for path, tier, choice in itertools.product(("client/", *tiers.COMPILED), tiers.TIERS, choices):
-        stages = tiers.stages_of(path, tier, choice)
-        assert stages.intersection(run.TIERS[tier]) and stages.intersection(run.TIERS["nightly"])
+        stages = tiers.stages_of(path, {tier, *choice})
+        assert stages.intersection(run.TIERS[tier])
         assert len(stages.intersection(run.TIERS["quick"] + run.TIERS["long"])) == (tier in ("quick", "long"))
 
 
@@ -102,7 +92,7 @@ def test_the_tiers_run_each_stage_once(start):
         assert commands[stage].startswith(str(run.COMPILED if stage.endswith("-compiled") else run.BIN))
 
 
-@pytest.mark.parametrize(("workflow", "names"), [("ci", ["quick", "long"]), ("nightly", ["nightly"])])
+@pytest.mark.parametrize(("workflow", "names"), [("ci", ["quick", "long"]), ("weekly", ["release"])])
 def test_the_workflows_run_all_stages(workflow, names):
     [jobs] = re.findall(r"stages: '(.*)'", (run.ROOT / f".github/workflows/{workflow}.yml").read_text())
     assert sorted(" ".join(json.loads(jobs)).split()) == sorted(stage for name in names for stage in run.TIERS[name])
@@ -216,18 +206,12 @@ def test_tests_with_containers_or_whole_machines_run_alone():
 
 
 @pytest.mark.release
-@pytest.mark.nightly(but_first=1)
-@pytest.mark.parametrize("stages", [["release-alone"], tiers.STAGES], ids=["one", "all"])
-def test_the_stages_together_collect_all_tests(tmp_path, stages):
-    """A stage does not import all files, and that must not change the markers or cases of the others."""
-    expected, possible_stages = defaultdict(set), functools.cache(tiers.possible_stages)
-    for name, (tier, traits) in collect(tmp_path).items():
+def test_the_stages_together_collect_all_tests(tmp_path):
+    """A stage does not import all files, and must not lose a test by that."""
+    possible_stages = functools.cache(tiers.possible_stages)
+    for name, traits in collect(tmp_path).items():
         path = name.partition("::")[0]
-        for stage in tiers.stages_of(path, tier, traits):
-            assert stage in possible_stages(path), name
-            expected[stage].add(name)
-    for stage in stages:
-        assert set(collect(tmp_path, f"--stage={stage}")) == expected[stage], stage
+        assert tiers.stages_of(path, traits) <= possible_stages(path), name
 
 
 def test_a_marker_inside_a_string_is_not_one_of_the_file(tmp_path):

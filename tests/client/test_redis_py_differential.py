@@ -33,12 +33,12 @@ def servers(urls):
 def seeds(long, release):
     return pytest.mark.parametrize(
         "seeds",
-        [range(scaled(long)), pytest.param(range(long, long + scaled(release)), marks=pytest.mark.release)],
+        [range(scaled(long)), pytest.param(range(scaled(long), scaled(long + release)), marks=pytest.mark.release)],
         ids=["first", "further"],
     )
 
 
-@seeds(long=200, release=1200)
+@seeds(long=50, release=300)
 def test_the_installed_redis_py(servers, seeds):
     if report := next(differences_of_seeds(seeds, *servers), None):
         pytest.fail(report, pytrace=False)
@@ -46,7 +46,7 @@ def test_the_installed_redis_py(servers, seeds):
 
 @pytest.mark.whole_path
 @pytest.mark.parametrize("version", ["6.2.0", "8.1.0"])
-@seeds(long=48, release=400)
+@seeds(long=12, release=100)
 def test_an_older_redis_py(urls, version, seeds):
     path = os.pathsep.join([str(install_apart(f"redis=={version}")), os.environ.get("PYTHONPATH", "")])
     command = [sys.executable, "-m", "tests.support.redis_py_comparison", str(seeds.start), str(len(seeds)), *urls]

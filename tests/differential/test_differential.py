@@ -25,12 +25,12 @@ pytestmark = pytest.mark.long
 
 # So many sequences have more than 100,000 commands.
 FULL_SEQUENCES: Final = 280
-SEQUENCES: Final = scaled(FULL_SEQUENCES)
+SEQUENCES: Final = scaled(70)
 LEAST_COMMANDS: Final = 100_000
 STEPS: Final = 400
-PROPAGATED_SEQUENCES: Final = scaled(30)
-COUNTED_SEQUENCES: Final = scaled(15)
-NODE_SEQUENCES: Final = scaled(15)
+PROPAGATED_SEQUENCES: Final = scaled(7)
+COUNTED_SEQUENCES: Final = scaled(3)
+NODE_SEQUENCES: Final = scaled(3)
 
 RecordProperty = Callable[[str, object], None]
 

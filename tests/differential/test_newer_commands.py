@@ -19,8 +19,8 @@ from tests.support.tools import newer_server
 
 pytestmark = pytest.mark.long
 
-SEQUENCES: Final = scaled(12)
-REPLICATED_SEQUENCES: Final = scaled(4)
+SEQUENCES: Final = scaled(3)
+REPLICATED_SEQUENCES: Final = scaled(1)
 _OPTIONS: Final = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
 
 NewerPeers = Callable[[str], SocketPeer]

@@ -78,7 +78,7 @@ def test_our_replica_follows_redis_8(redis_8: SocketPeer, tmp_path: Path) -> Non
         contextlib.closing(SocketPeer(node)) as replica,
     ):
         node.call("REPLICAOF", *map(str, redis_8.process.address))
-        for seed in range(scaled(8)):
+        for seed in range(scaled(2)):
             for requests in ([(b"FLUSHALL",)], generated_requests(_STREAMS, seed)):
                 assert redis_8.run(0, [*requests, (b"WAIT", b"1", b"0")])[-1].integer() == 1
             compare_data(replica, redis_8, seed)

@@ -257,7 +257,7 @@ def role(port: int) -> str:
 @pytest.mark.release
 def test_kills_with_immediate_restart_lose_nothing_that_reached_a_replica(cluster: Clone) -> None:
     written: list[bytes] = []
-    for _ in range(scaled(12)):
+    for _ in range(scaled(3)):
         service, survivor = primary_of("{kills}")
         new = [b"%d" % number for number in range(len(written), len(written) + 100)]
         with socket.create_connection((HOST, 7000 + int(service[-1])), 20) as connection:

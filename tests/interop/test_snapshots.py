@@ -36,7 +36,7 @@ FAR_AWAY_MS = 4_000_000_000_000
 DATABASES = range(10)
 VALUES = 600
 # Saving or loading so many keys takes many steps.
-MANY_KEYS = scaled(200_000)
+MANY_KEYS = scaled(50_000)
 # With a millisecond for each key, a save lasts until the test ends it.
 SLOW_SAVES = ("--rdb-key-save-delay", "1000")
 

@@ -1,6 +1,5 @@
 """A cluster of `trivet up`, with its default timeouts, survives its own load at maxmemory.
 
-The work lasts ten minutes, a quarter of that in the release tier, or TRIVET_HEAVY_SECONDS.
 With `pytest -s`, the test prints its figures.
 """
 
@@ -26,7 +25,7 @@ from trivet_wire.connection import ErrorReply, encode_request
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import key_slot
 
-SECONDS = float(os.environ.get("TRIVET_HEAVY_SECONDS", scaled(600)))
+SECONDS = scaled(150)
 pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(SECONDS + 900)]
 
 MIB = 2**20

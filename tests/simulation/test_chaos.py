@@ -164,7 +164,7 @@ def test_each_fault_of_servers_happens_and_ends(kind, sign):
 
 
 @pytest.mark.release(but_every=2)
-@pytest.mark.parametrize("seed", range(scaled(2)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 @pytest.mark.parametrize(("group_class", "replicas"), [(LocalCluster, 1), (LocalSentinels, 1), (LocalSentinels, 2)])
 def test_with_sync_a_patient_client_gets_through_and_loses_nothing(group_class, replicas, seed):
     with group_class(replicas=replicas, server="simulated", seed=seed, sync=True) as group:
@@ -193,7 +193,7 @@ def run_with_a_failover(seed):
 
 @pytest.mark.release
 def test_seeds_with_a_failover_repeat_exactly_also_in_a_new_process():
-    count = max(2, scaled(8))
+    count = max(2, scaled(2))
     digests = [run_with_a_failover(seed) for seed in range(count)]
     assert len(set(digests)) == count
     assert run_with_a_failover(0) == digests[0]

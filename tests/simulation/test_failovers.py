@@ -92,7 +92,7 @@ def lose_primaries(system, random):
 
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("shape", SHAPES, ids=str)
-@pytest.mark.parametrize("seed", range(scaled(4)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_primaries_that_fail_together_are_replaced(simulate, shape, seed):
     system = simulate(shape, seed)
     witness, random = Witness(system), system.world.random_for("faults")
@@ -164,7 +164,7 @@ def run_outages(system):
 
 
 @pytest.mark.release(but_every=2)
-@pytest.mark.parametrize("seed", range(scaled(15)))
+@pytest.mark.parametrize("seed", range(scaled(3)))
 def test_after_any_order_of_kills_and_returns_the_latest_data_is_served(simulate, seed):
     shape = WATCHED_CLUSTER if seed % 5 == 4 else GROUP
     run_outages(simulate(attrs.evolve(shape, sentinel_lines=IMPATIENT), seed))

@@ -76,7 +76,7 @@ def test_a_system_keeps_its_promises(kind):
 @pytest.mark.nightly(but_every=2)
 @pytest.mark.release(but_every=5)
 @pytest.mark.long
-@pytest.mark.parametrize("seed", sorted(set(range(scaled(150))) - {seeds_of(kind)[0] for kind in KINDS}))
+@pytest.mark.parametrize("seed", sorted(set(range(scaled(37))) - {seeds_of(kind)[0] for kind in KINDS}))
 def test_more_systems_keep_their_promises(seed):
     check(run_plan(plan_of(seed)))
 

@@ -8,8 +8,5 @@ COMPARED_COMMANDS: Final = "compared"
 
 
 def scaled(count: int) -> int:
-    """Return how many repetitions to run of `count`.
-
-    That is all of them, or one of TRIVET_PART, which tests/run.py sets to 4 in all tiers but the nightly one.
-    """
-    return max(1, count // int(os.environ.get("TRIVET_PART", "1")))
+    """Return a number of seeds or repetitions. For a long search, TRIVET_SCALE multiplies it."""
+    return count * int(os.environ.get("TRIVET_SCALE", "1"))

@@ -13,7 +13,7 @@ _ADVICE = "this test starts a process: move it to tests/processes"
 
 settings.register_profile(
     "unit",
-    max_examples=scaled(100),
+    max_examples=scaled(25),
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],
     derandomize=os.environ.get("CI") == "true",

@@ -59,7 +59,7 @@ def test_increments_are_told_in_the_order_of_their_results(server):
     assert {line.partition(":")[0] for line in lines(chaos)} == {"count", "count-2", "count-3"}
 
 
-@pytest.mark.parametrize("seed", range(scaled(20)))
+@pytest.mark.parametrize("seed", range(scaled(5)))
 def test_the_commands_that_ran_are_those_of_the_servers_monitor(story, seed):
     """Also those whose replies were lost, late ones, and those of a pipeline behind a fault."""
 
@@ -200,7 +200,7 @@ def test_commands_that_wait_are_told_when_they_are_served(server):
 
 def test_the_writes_that_are_told_as_lost_are_those_that_are_missing(story):
     lost = 0
-    for seed in range(max(4, scaled(8))):
+    for seed in range(max(4, scaled(2))):
         story.entries.clear()
         story.roles.clear()
         with (

@@ -112,7 +112,7 @@ async def test_a_client_of_one_node_of_a_cluster_does_not_wait_for_bookmarks(she
         assert [each.data for each in await read_all(messages)] == [b"1"]
 
 
-@pytest.mark.trivet_seeds(scaled(3))
+@pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_each_message_arrives_once_and_in_order(shell, trivet_sentinels, monkeypatch):
     """Besides the faults of the servers, the subscriber's link breaks at random bytes, also while it catches up."""

@@ -206,13 +206,13 @@ async def under_chaos(shell, servers):
         assert not machine_of(client).jobs
 
 
-@pytest.mark.trivet_seeds(scaled(2))
+@pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_no_fault_aborts_a_transaction_or_hides_a_change(shell, trivet_sentinels):
     await under_chaos(shell, trivet_sentinels)
 
 
-@pytest.mark.trivet_seeds(scaled(2))
+@pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_cluster(sync=True)
 async def test_no_fault_of_a_cluster_aborts_a_transaction_or_hides_a_change(shell, trivet_cluster):
     await under_chaos(shell, trivet_cluster)

@@ -58,14 +58,14 @@ async def with_a_link_to_a_silent_primary(shell, servers):
         await with_a_silent_primary(shell, servers)
 
 
-@pytest.mark.trivet_seeds(scaled(2))
+@pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_behind_sentinels(shell, trivet_sentinels):
     await under_chaos(shell, trivet_sentinels)
 
 
 @pytest.mark.long
-@pytest.mark.trivet_seeds(scaled(2))
+@pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_cluster(sync=True)
 async def test_in_a_cluster(shell, trivet_cluster):
     await under_chaos(shell, trivet_cluster)

@@ -16,7 +16,7 @@ from trivet_client.recipes import LockTimeout, NotReplicated
 pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
 
 
-@pytest.mark.trivet_seeds(scaled(3))
+@pytest.mark.trivet_seeds(scaled(1))
 async def test_confirmed_jobs_outlast_a_crash(shell, trivet_sentinels):
     await a_crowds_confirmed_jobs_last(shell, trivet_sentinels)
 

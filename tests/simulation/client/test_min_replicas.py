@@ -28,7 +28,7 @@ async def count_through_a_kill(shell, servers, primary):
     assert replies == list(range(1, 301))
 
 
-@pytest.mark.trivet_seeds(scaled(2))
+@pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(replicas=2, sync=True, settings=SETTINGS)
 async def test_no_write_is_refused_behind_sentinels(shell, trivet_sentinels):
     await count_through_a_kill(shell, trivet_sentinels, trivet_sentinels.primary)

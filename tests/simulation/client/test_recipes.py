@@ -26,7 +26,7 @@ async def test_all_with_sync_behind_sentinels(shell, trivet_sentinels):
     await under_chaos(shell, trivet_sentinels, ALL, is_exact=True)
 
 
-@pytest.mark.trivet_seeds(scaled(2))
+@pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_cluster(sync=True)
 async def test_all_with_sync_in_a_cluster(shell, trivet_cluster):
     await under_chaos(shell, trivet_cluster, ALL, is_exact=True)
@@ -59,7 +59,7 @@ def three_servers(trivet_seed):
         yield one, two, three
 
 
-@pytest.mark.trivet_seeds(scaled(3))
+@pytest.mark.trivet_seeds(scaled(1))
 async def test_redlock_has_one_valid_lease(shell, three_servers):
     async with AsyncExitStack() as stack:
         clients = [await stack.enter_async_context(shell.Client.from_url(each.url)) for each in three_servers]

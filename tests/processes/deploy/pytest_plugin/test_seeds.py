@@ -347,7 +347,7 @@ def test_each_example_fails_and_passes_when_it_is_mended(project, name, sign):
     assert "1 failed" in output
     assert "cannot be repeated" not in output
     assert re.search(sign, output)
-    assert "1 passed" in project.run_command(*command, "-k", "mended", "--trivet-seeds", str(scaled(3)))
+    assert "1 passed" in project.run_command(*command, "-k", "mended", "--trivet-seeds", str(scaled(1)))
 
 
 def test_the_guides_script_prints_its_story(project):

@@ -12,7 +12,7 @@ from trivet_node.persistence.lzf import Compressor
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.parametrize("seed", range(scaled(3)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_equals_the_bytes_of_redis(own_redis_server: ServerProcess, seed: int) -> None:
     rng = random.Random(seed)
     compressor = Compressor()

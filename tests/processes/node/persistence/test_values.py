@@ -25,7 +25,7 @@ def debugged_redis(tmp_path: Path) -> Iterator[ServerProcess]:
         yield server
 
 
-@pytest.mark.parametrize("seed", range(SEED, SEED + scaled(4)))
+@pytest.mark.parametrize("seed", range(SEED, SEED + scaled(1)))
 def test_values_travel_to_redis_and_back(debugged_redis: ServerProcess, seed: int) -> None:
     redis = debugged_redis
     rng = random.Random(seed)

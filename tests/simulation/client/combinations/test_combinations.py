@@ -6,7 +6,7 @@ from tests.simulation.client.combinations.activities import findings_of
 from tests.simulation.client.combinations.plan import draw_plan
 from tests.support.amount import scaled
 
-FIRST_SEEDS = 48
+FIRST_SEEDS = scaled(12)
 
 
 def check(seed):
@@ -16,12 +16,12 @@ def check(seed):
 
 
 @pytest.mark.long
-@pytest.mark.trivet_seeds(scaled(FIRST_SEEDS))
+@pytest.mark.trivet_seeds(FIRST_SEEDS)
 def test_seeds(trivet_seed):
     check(trivet_seed)
 
 
 @pytest.mark.release
-@pytest.mark.trivet_seeds(scaled(600))
+@pytest.mark.trivet_seeds(scaled(150))
 def test_further_seeds(trivet_seed):
     check(FIRST_SEEDS + trivet_seed)

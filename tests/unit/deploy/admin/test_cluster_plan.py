@@ -68,7 +68,7 @@ def distance(owners: Sequence[str], costs: Sequence[int], weights: dict[str, flo
 
 
 @pytest.mark.long
-@settings(max_examples=scaled(30), deadline=None)
+@settings(max_examples=scaled(7), deadline=None)
 @given(clusters(), slot_costs())
 def test_a_plan_improves_the_shares_and_is_complete(
     cluster: tuple[list[str], dict[str, float]], costs: list[int]
@@ -80,7 +80,7 @@ def test_a_plan_improves_the_shares_and_is_complete(
     assert plan_rebalancing(after, costs, weights) == []
 
 
-@settings(max_examples=scaled(30), deadline=None)
+@settings(max_examples=scaled(7), deadline=None)
 @given(clusters())
 def test_equal_slots_are_balanced_by_few_moves(cluster: tuple[list[str], dict[str, float]]) -> None:
     owners, weights = cluster

@@ -218,7 +218,7 @@ def test_an_election_ends_when_another_replica_takes_over() -> None:
     assert loser.state.current_epoch == epoch
 
 
-@pytest.mark.parametrize("seed", range(scaled(8)))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_no_write_is_lost_whatever_is_paused_or_cut_off(seed: int) -> None:
     """Nodes are paused and cut off at random, and only CLUSTER FAILOVER promotes replicas."""
     cluster = MachineCluster(3, 1, seed=seed)

@@ -270,7 +270,7 @@ def fields_of(node: ReplicationNode) -> dict[bytes, tuple[list[bytes], dict[byte
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(SEED, SEED + scaled(3)))
+@pytest.mark.parametrize("seed", range(SEED, SEED + scaled(1)))
 def test_a_random_walk(seed: int) -> None:
     walk = Walk(seed)
     walk.run()

@@ -200,7 +200,7 @@ def _run(seed: int) -> None:
 
 
 @pytest.mark.long(but_every=3)
-@pytest.mark.parametrize("seed", range(scaled(12)))
+@pytest.mark.parametrize("seed", range(scaled(3)))
 def test_commands_agree_with_the_model(seed: int) -> None:
     _run(seed)
 

@@ -72,7 +72,7 @@ def test_ownership_of_entries_is_propagated() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(scaled(10)))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_a_replica_has_the_same_groups(seed: int) -> None:
     choose = random.Random(seed)
     primary, replica = ReplicationNode("p"), ReplicationNode("r")
@@ -190,7 +190,7 @@ def test_a_blocked_reader_claims_nothing_while_writes_are_stopped(stop: str, res
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(scaled(4)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_claims_follow_the_order_of_deliveries(seed: int) -> None:
     rng = random.Random(seed)
     node = node_with_group(80)

@@ -40,7 +40,7 @@ def cycles_until_done(keyspace: Keyspace) -> int:
 
 def test_many_keys_of_one_second_go_in_small_pieces() -> None:
     keyspace, database = make()
-    count = scaled(200 * CYCLE_KEYS)
+    count = scaled(50 * CYCLE_KEYS)
     fill(database, count, NOW_MS + 500)
     assert not expire_cycle(keyspace)
     assert database.size == count
@@ -52,7 +52,7 @@ def test_many_keys_of_one_second_go_in_small_pieces() -> None:
 
 def test_a_slot_crowded_by_a_hash_tag_is_worked_off_as_well() -> None:
     keyspace, database = make()
-    count = scaled(50 * CYCLE_KEYS)
+    count = scaled(12 * CYCLE_KEYS)
     fill(database, count, NOW_MS + 500, b"{tag}%d")
     fill(database, count, NOW_MS + 900, b"{tag}later:%d")
     fill(database, count, NOW_MS + 500, b"{other}%d")

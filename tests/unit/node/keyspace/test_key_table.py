@@ -291,7 +291,7 @@ def test_values_keep_their_type(key: bytes) -> None:
         keyspace.check_invariants()
 
 
-@pytest.mark.parametrize("seed", range(scaled(3)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_the_table_equals_a_model_while_it_grows_shrinks_and_is_saved(seed: int) -> None:
     rng = random.Random(seed)
     keyspace, database = keyspace_with(b"%d", 0)

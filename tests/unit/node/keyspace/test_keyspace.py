@@ -45,7 +45,7 @@ class Model:
         return self.values.pop(key, None) is not None
 
 
-@pytest.mark.parametrize("seed", range(scaled(5)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_behaves_as_a_dictionary_with_expiry_times(seed: int) -> None:
     rng = random.Random(seed)
     keyspace, database = make()

@@ -48,7 +48,7 @@ def _large(rng: random.Random) -> list[str]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(scaled(20)))
+@pytest.mark.parametrize("seed", range(scaled(5)))
 def test_the_count_is_that_of_a_new_count(seed: int) -> None:
     rng = random.Random(seed)
     node = TestNode(Config(maxmemory=1 << 40))

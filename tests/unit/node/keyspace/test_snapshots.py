@@ -117,7 +117,7 @@ def change_anything(node: TestNode, rng: random.Random) -> None:
         change_values(node, rng)
 
 
-@pytest.mark.parametrize("seed", range(scaled(20)))
+@pytest.mark.parametrize("seed", range(scaled(5)))
 def test_changes_do_not_affect_a_snapshot(seed: int) -> None:
     rng = random.Random(seed)
     node = filled_node(rng)

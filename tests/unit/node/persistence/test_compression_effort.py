@@ -76,7 +76,7 @@ def test_strings_that_shrink_earn_no_further_compression(monkeypatch):
     assert sum(sizes) == 256 * 1024
 
 
-@pytest.mark.parametrize("seed", range(scaled(5)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_no_output_is_below_the_least_size(seed):
     rng, compressor = random.Random(seed), lzf.Compressor()
     for _ in range(200):

@@ -10,7 +10,7 @@ from trivet_node.persistence.lzf import Compressor, LzfError, decompress
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(scaled(10)))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_compressed_data_can_be_decompressed(seed: int) -> None:
     rng = random.Random(seed)
     compressor = Compressor()
@@ -37,7 +37,7 @@ def test_makes_no_more_than_announced() -> None:
         decompress(b"\x00a" + b"\xe0\xff\x00" * 100_000, 1000)
 
 
-@pytest.mark.parametrize("seed", range(scaled(10)))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_broken_bytes_are_refused_or_decompressed(seed: int) -> None:
     rng = random.Random(seed)
     text = sample(rng)

@@ -40,7 +40,7 @@ def test_zipmaps() -> None:
 
 
 @pytest.mark.parametrize("make", [ziplist, zipmap])
-@pytest.mark.parametrize("seed", range(scaled(10)))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_broken_ones_are_refused_or_read(make: Callable[[list[bytes]], bytes], seed: int) -> None:
     rng = random.Random(seed)
     read = ziplist_texts if make is ziplist else zipmap_texts

@@ -240,7 +240,7 @@ def test_refusals_name_the_reason_and_the_offset(data: bytes, offset: int, words
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(scaled(10)))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_broken_bytes_are_refused_or_load(seed: int) -> None:
     rng = random.Random(seed)
     # Without a checksum, the reader has to check every byte.

@@ -104,7 +104,7 @@ def expiry_times(node: TestNode) -> dict[tuple[int, bytes], int]:
 
 @pytest.mark.long
 @pytest.mark.parametrize("copied", [by_snapshot, by_child_process, by_commands, by_dump])
-@settings(max_examples=scaled(60), deadline=None, suppress_health_check=list(HealthCheck))
+@settings(max_examples=scaled(15), deadline=None, suppress_health_check=list(HealthCheck))
 @given(keyspace=KEYSPACES)
 def test_a_copy_is_equal(
     copied: Callable[[TestNode], TestNode], keyspace: dict[tuple[int, bytes], tuple[Creation, int | None]]

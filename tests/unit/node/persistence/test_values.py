@@ -231,7 +231,7 @@ def damaged(rng: random.Random, body: bytes) -> bytes:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(SEED, SEED + scaled(5)))
+@pytest.mark.parametrize("seed", range(SEED, SEED + scaled(1)))
 def test_any_bytes_give_a_valid_value_or_an_error(seed: int) -> None:
     rng = random.Random(seed)
     made = refused = 0

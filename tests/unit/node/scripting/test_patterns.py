@@ -84,7 +84,7 @@ def random_pattern(source: random.Random) -> bytes:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(scaled(4)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_random_patterns_match_as_in_c(lua: Any, compare: Any, seed: int) -> None:
     source = random.Random(seed)
     replacements = REPLACEMENTS + [lua.eval(text) for text in LUA_REPLACEMENTS]

@@ -2,7 +2,6 @@
 
 import pytest
 
-from tests.support.amount import scaled
 from tests.support.clocks import TickingClock
 from tests.support.node import TestNode
 
@@ -32,7 +31,7 @@ def node_with_large_value(kind: str) -> TestNode:
 
 
 @pytest.mark.parametrize("kind", ["set", "list", "hash", "zset", "stream"])
-@pytest.mark.parametrize("command", _DELETIONS[: scaled(len(_DELETIONS))])
+@pytest.mark.parametrize("command", _DELETIONS)
 def test_a_tick_frees_only_some_parts_of_a_large_value(kind: str, command: str) -> None:
     node = node_with_large_value(kind)
     node.run("SADD small member")

@@ -52,7 +52,7 @@ def uneven_request(rng):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(max(len(FAMILIES), scaled(26))))
+@pytest.mark.parametrize("seed", range(max(len(FAMILIES), scaled(6))))
 def test_every_command_keeps_the_count(seed):
     node = TestNode()
     generator = Generator(seed, START_MS, mixture(seed))
@@ -65,7 +65,7 @@ def test_every_command_keeps_the_count(seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(scaled(4)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "volatile-ttl"])
 def test_uneven_values_are_evicted_or_refused_only_above_the_limit(policy, seed):
     rng = random.Random(f"{policy} {seed}")

@@ -43,7 +43,7 @@ def random_value(rng: random.Random, kind: str) -> object:
 
 @pytest.mark.long
 @pytest.mark.parametrize("kind", ["short", "mixed", "colliding"])
-@pytest.mark.parametrize("seed", range(scaled(2)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_a_table_and_its_copies_behave_like_dicts(seed: int, kind: str) -> None:
     rng = random.Random(seed)
     keys = [b"", *(rng.randbytes(rng.choice((1, 2, 5, 16))) for _ in range(600))]
@@ -172,7 +172,7 @@ def test_buckets_stay_small_and_disappear_again() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(scaled(4)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_every_key_can_be_drawn_in_a_few_attempts_while_the_table_changes(seed: int) -> None:
     rng = random.Random(seed)
     buckets = table(8000)
@@ -230,7 +230,7 @@ def test_a_copy_is_its_own() -> None:
     assert copy.size == buckets.size == 1000
 
 
-@pytest.mark.parametrize("seed", range(scaled(10)))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_a_scan_returns_every_key_that_stays(seed: int) -> None:
     rng = random.Random(seed)
     buckets = table(rng.choice((10, 500, 2000)))

@@ -10,7 +10,7 @@ from trivet_node.values import intset
 EDGES = [0, -1, 1, 2**15 - 1, 2**15, -(2**15), -(2**15) - 1, 2**31 - 1, 2**31, -(2**31) - 1, 2**63 - 1, -(2**63)]
 
 
-@pytest.mark.parametrize("seed", range(scaled(10)))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_behaves_like_a_set(seed: int) -> None:
     rng = random.Random(seed)
     pack = intset.EMPTY

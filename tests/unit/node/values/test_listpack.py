@@ -24,7 +24,7 @@ def test_holds_every_kind_of_entry() -> None:
     assert listpack.seek(pack, -len(SAMPLES) - 1) == -1
 
 
-@pytest.mark.parametrize("seed", range(scaled(5)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_random_changes_are_those_of_a_list(seed: int) -> None:
     rng = random.Random(seed)
     pack = listpack.EMPTY
@@ -108,7 +108,7 @@ def test_more_entries_than_the_header_counts() -> None:
 
 
 @pytest.mark.long(but_every=3)
-@pytest.mark.parametrize("seed", range(scaled(20)))
+@pytest.mark.parametrize("seed", range(scaled(5)))
 def test_valid_listpacks_can_be_iterated(seed: int) -> None:
     rng = random.Random(seed)
     valid = listpack.build(SAMPLES[:35])

@@ -85,7 +85,7 @@ def check_positions(rng: random.Random, made: List, model: list[bytes], value: b
 @pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("limit", [-2, -1, 1, 50, 0])
 def test_behaves_like_a_python_list(limit: int) -> None:
-    for seed in range(scaled(8)):
+    for seed in range(scaled(2)):
         rng = random.Random(f"{limit} {seed}")
         made, model = List(), list[bytes]()
         for _ in range(150):

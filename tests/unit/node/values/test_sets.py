@@ -19,7 +19,7 @@ def filled(count: int, form: bytes = b"%d") -> Set:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(scaled(8)))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_behaves_like_a_set(seed: int) -> None:
     rng = random.Random(seed)
     limit = rng.choice((0, 3, 20, LIMIT))

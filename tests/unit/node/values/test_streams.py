@@ -32,7 +32,7 @@ def ids(stream: Stream, start: int = SMALLEST_ID, end: int = LARGEST_ID, *, back
     return found
 
 
-@pytest.mark.parametrize("seed", range(scaled(6)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_entries_are_those_of_a_list(seed: int) -> None:
     rng = random.Random(seed)
     limits = EncodingLimits()

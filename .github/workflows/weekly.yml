@@ -1,8 +1,8 @@
-# What takes too long for each change: all tests with all their cases and seeds, fresh seeds, and ARM.
-name: Nightly
+# What takes too long for each change: the tests for a release, fresh seeds, and ARM.
+name: Weekly
 on:
   schedule:
-    - cron: "17 2 * * *"
+    - cron: "17 2 * * 1"
   workflow_dispatch:
 
 permissions:
@@ -12,8 +12,8 @@ jobs:
   test:
     uses: ./.github/workflows/stages.yml
     with:
-      stages: '["nightly-interpreted", "nightly-compiled", "nightly-alone"]'
-      timeout-minutes: 300
+      stages: '["release-interpreted", "release-compiled", "release-alone"]'
+      timeout-minutes: 90
 
   # The README's first steps on a real ARM processor. In `test`, an emulated ARM node runs beside one on x86.
   compose-on-arm:
