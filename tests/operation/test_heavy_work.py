@@ -7,7 +7,6 @@ With `pytest -s`, the test prints its figures.
 
 import contextlib
 import itertools
-import os
 import socket
 import statistics
 import threading

@@ -7,7 +7,6 @@ and read by commands only.
 import contextlib
 import errno
 import itertools
-import os
 import random
 import re
 
