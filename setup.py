@@ -3,87 +3,55 @@
 mypyc compiles the hot modules if TRIVET_COMPILED=1. Without it the same modules run interpreted, and the installation
 needs neither mypy nor a C compiler. With TRIVET_TUNED=1 they are compiled twice: first with counters on all branches,
 and after a training with the profile that the counters have given.
+
+All compiled modules are in one shared library, so that they call each other directly. mypyc writes a C file for each.
+The C compiler gets these in units of about equal size, which it compiles in parallel.
 """
 
+import multiprocessing
 import os
 import re
 import shutil
 import subprocess
 import sys
 import tomllib
-from collections import defaultdict
+from collections.abc import Iterator
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from glob import glob
 from pathlib import Path
 
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
 
-# Each group becomes one shared library. Groups compile in parallel. Calls inside a group are plain C calls. A module
-# that two groups list belongs to the later one.
-GROUPS = {
-    "trivet_commands": ["node/trivet_node/commands/**/*.py"],
-    "trivet_core": [
-        "node/trivet_node/[!_]*.py",
-        "node/trivet_node/clients/*.py",
-        "node/trivet_node/keyspace/*.py",
-        "node/trivet_node/metrics/*.py",
-        "node/trivet_node/receipts/*.py",
-        "node/trivet_node/server/**/*.py",
-        *(f"node/trivet_node/shell/{name}.py" for name in ("bus_link", "clock", "cluster_bus", "cron")),
-        *(f"node/trivet_node/shell/{name}.py" for name in ("other_tasks", "reactor")),
-        "node/trivet_node/system/clock.py",
-        "node/trivet_node/system/other_tasks.py",
-        "wire/trivet_wire/build.py",
-        "wire/trivet_wire/commands/arguments.py",
-        "wire/trivet_wire/commands/client.py",
-        "wire/trivet_wire/commands/connection.py",
-        "wire/trivet_wire/decimals.py",
-        "wire/trivet_wire/errors.py",
-        "wire/trivet_wire/glob.py",
-        "wire/trivet_wire/host/acceptor.py",
-        "wire/trivet_wire/option_keys.py",
-        "wire/trivet_wire/process/clock.py",
-        "wire/trivet_wire/pushes.py",
-        "wire/trivet_wire/quoting.py",
-        "wire/trivet_wire/replies.py",
-        "wire/trivet_wire/requests.py",
-        "wire/trivet_wire/slots.py",
-        "wire/trivet_wire/tracking.py",
-        "wire/trivet_wire/units.py",
-    ],
-    "trivet_around": [
-        "node/trivet_node/cluster/**/*.py",
-        "node/trivet_node/persistence/*.py",
-        "node/trivet_node/replication/*.py",
-        "node/trivet_node/scripting/*.py",
-    ],
-    "trivet_values": [
-        "node/trivet_node/values/*.py",
-        "node/trivet_node/values/json/documents.py",
-        # These loops over bytes take twice as long without -O3.
-        *(f"node/trivet_node/persistence/{name}.py" for name in ("crc64", "lzf", "rdb_sink", "rdb_source")),
-    ],
-    "trivet_documents": [
-        *(f"node/trivet_node/values/json/{name}.py" for name in ("budget", "edits", "paths", "sizes", "steps")),
-        *(f"node/trivet_node/values/json/{name}.py" for name in ("text", "trees")),
-        *(f"node/trivet_node/search/{name}.py" for name in ("arguments", "fields", "*finders", "index", "matching")),
-        *(f"node/trivet_node/search/{name}.py" for name in ("proximity", "ranking", "requests", "scorers")),
-        *(f"node/trivet_node/search/{name}.py" for name in ("hits", "searching", "views", "words")),
-        *(
-            f"node/trivet_node/search/aggregation/{name}.py"
-            for name in ("cells", "expressions", "functions", "loading")
-        ),
-        *(f"node/trivet_node/search/aggregation/{name}.py" for name in ("reducers", "replies", "steps", "values")),
-        *(f"node/trivet_node/search/indexes/{name}.py" for name in ("base", "numbers", "places", "t*", "vectors")),
-        *(f"node/trivet_node/search/query/{name}.py" for name in ("filters", "lexer", "options", "pa*", "t*")),
-    ],
-    "trivet_tunnel": [
-        "sentinel/trivet_proxy/machine/[!_]*.py",
-        "sentinel/trivet_proxy/shell/peer.py",
-        "sentinel/trivet_proxy/shell/reactor.py",
-        "sentinel/trivet_proxy/shell/wanted.py",
-    ],
-}
+IS_COMPILED = "1" in (os.environ.get("TRIVET_COMPILED"), os.environ.get("TRIVET_TUNED"))
+# The compiler of macOS is clang.
+IS_TUNED = os.environ.get("TRIVET_TUNED") == "1" and sys.platform == "linux"
+LIBRARY = "trivet"
+COMPILED = [
+    "node/trivet_node/[!_]*.py",
+    *(f"node/trivet_node/{name}/**/*.py" for name in ("cluster", "commands", "server")),
+    *(f"node/trivet_node/{name}/*.py" for name in ("clients", "keyspace", "metrics", "persistence", "receipts")),
+    *(f"node/trivet_node/{name}/*.py" for name in ("replication", "scripting", "values")),
+    *(f"node/trivet_node/shell/{name}.py" for name in ("bus_link", "clock", "cluster_bus", "cron")),
+    *(f"node/trivet_node/shell/{name}.py" for name in ("other_tasks", "reactor")),
+    *(f"node/trivet_node/system/{name}.py" for name in ("clock", "other_tasks")),
+    *(f"node/trivet_node/values/json/{name}.py" for name in ("budget", "documents", "edits", "paths", "sizes")),
+    *(f"node/trivet_node/values/json/{name}.py" for name in ("steps", "text", "trees")),
+    *(f"node/trivet_node/search/{name}.py" for name in ("arguments", "fields", "*finders", "index", "matching")),
+    *(f"node/trivet_node/search/{name}.py" for name in ("proximity", "ranking", "requests", "scorers")),
+    *(f"node/trivet_node/search/{name}.py" for name in ("hits", "searching", "views", "words")),
+    *(f"node/trivet_node/search/aggregation/{name}.py" for name in ("cells", "expressions", "functions", "loading")),
+    *(f"node/trivet_node/search/aggregation/{name}.py" for name in ("reducers", "replies", "steps", "values")),
+    *(f"node/trivet_node/search/indexes/{name}.py" for name in ("base", "numbers", "places", "t*", "vectors")),
+    *(f"node/trivet_node/search/query/{name}.py" for name in ("filters", "lexer", "options", "pa*", "t*")),
+    "sentinel/trivet_proxy/machine/[!_]*.py",
+    *(f"sentinel/trivet_proxy/shell/{name}.py" for name in ("peer", "reactor", "wanted")),
+    *(f"wire/trivet_wire/{name}.py" for name in ("build", "decimals", "errors", "glob", "option_keys", "pushes")),
+    *(f"wire/trivet_wire/{name}.py" for name in ("quoting", "replies", "requests", "slots", "tracking", "units")),
+    *(f"wire/trivet_wire/commands/{name}.py" for name in ("arguments", "client", "connection")),
+    "wire/trivet_wire/host/acceptor.py",
+    "wire/trivet_wire/process/clock.py",
+]
 # These modules stay interpreted: compiling them takes long, and does not speed up the requests of applications.
 INTERPRETED = [
     # What a cluster rarely does. Redirection is compiled, and so is all that each heartbeat runs in an idle node.
@@ -120,71 +88,126 @@ INTERPRETED = [
     "node/trivet_node/server/synchronous/shard_claim.py",
     "node/trivet_node/server/synchronous/state_file.py",
     "sentinel/trivet_proxy/machine/primary.py",
-    "wire/trivet_wire/cluster_shards.py",
-    "wire/trivet_wire/config_text.py",
 ]
-# These groups mostly call other functions. With -O3 they would take twice as long to compile, and not be faster.
-MOSTLY_CALLS = {"trivet_commands", "trivet_around", "trivet_documents"}
-# In a tuned build these groups join trivet_core, so that gcc can inline their calls and put all hot code together.
-# Libraries such as Celery gain 5% from that. A quick build keeps them apart, because they compile in parallel.
-JOINING_CORE = {"trivet_commands", "trivet_around", "trivet_values"}
+# A node spends most of its time in these modules, so they get -O2. The others mostly call functions, and get -O1, which
+# compiles in half the time. The modules of each list share a unit, so that the C compiler can inline their calls.
+HOT = [
+    [
+        *(f"wire/trivet_wire/{name}.py" for name in ("decimals", "glob", "replies", "requests", "slots")),
+        "wire/trivet_wire/commands/arguments.py",
+        *(f"node/trivet_node/{name}.py" for name in ("command", "engine", "clients/client", "shell/reactor")),
+        *(f"node/trivet_node/keyspace/{name}.py" for name in ("entries", "expiry", "key_table", "keyspace")),
+        *(f"node/trivet_node/keyspace/{name}.py" for name in ("prefetch", "segments")),
+        *(f"node/trivet_node/values/{name}.py" for name in ("allocation", "hashing", "strings")),
+        "node/trivet_node/server/execution/execute.py",
+        "node/trivet_node/commands/strings/get_set.py",
+    ],
+    [
+        *(f"node/trivet_node/values/{name}.py" for name in ("bucket_packs", "buckets", "doubles", "hyperloglog")),
+        *(f"node/trivet_node/values/{name}.py" for name in ("listpack", "packed", "ranked_blocks", "score_table")),
+        *(f"node/trivet_node/persistence/{name}.py" for name in ("crc64", "lzf", "rdb_sink", "rdb_source")),
+    ],
+]
+# Larger units need more memory, and leave processors idle at the end. Each unit costs 0.2 seconds for the headers.
+UNIT_BYTES = 2_000_000
+MEMORY_FOR_EACH_COMPILER_BYTES = 500_000_000
+# The top level of a module runs once, but is a third of its C.
+RUNS_ONCE = """
+#ifdef __clang__
+#define RUNS_ONCE(function) __typeof__(function) function __attribute__((optnone));
+#else
+#define RUNS_ONCE(function) __typeof__(function) function __attribute__((optimize("O0")));
+#endif
+"""
+# Only the library's own table exports functions, so calls within it need no indirection. Looking for warnings in the
+# generated code would take a third of the time.
+QUICKER = ["-fvisibility=hidden", "-fno-plt", "-Wno-all"]
 # On ARM, gcc and clang would round `a * b + c` once, and so get other last digits than Python and x86, which round it
 # twice. A `char` would have no sign there.
 SAME_ON_ALL_PROCESSORS = ["-ffp-contract=off", "-fsigned-char"]
+# pip hides what a build prints, so deploy/wheels.sh shows this file.
+PROGRESS = Path("build/progress")
 
-# A tuned build has a folder of its own, so that no other build takes its libraries for up to date.
+# A tuned build has a folder of its own, so that no other build takes its library for up to date.
 TUNING = Path("build/tuning")
 TRAINING = ["-m", "trivet_deploy.internal.bench.training"]
-# Link-time optimization also spreads the work on one large library over all processors.
-AT_LINK_TIME = ["-flto=auto", "-g0"]
 # The counters are placed before these passes of gcc run. Leaving them out only saves time.
 COUNTING = [
+    "-O2",
     "-fprofile-generate",
     *(f"-fno-{name}" for name in ("gcse", "schedule-insns2", "tree-pre", "code-hoisting", "tree-dominator-opts")),
     *(f"-fno-{name}" for name in ("tree-loop-optimize", "crossjumping", "rerun-cse-after-loop")),
 ]
+# gcc then inlines calls between units, and puts all hot code together. Libraries such as Celery gain 5% from that.
+AT_LINK_TIME = ["-flto=auto", "-g0"]
 USING_PROFILE = [
+    "-O3",
     "-fprofile-use",
-    # Threads and forks make counters slightly inconsistent. But a library without a profile is a fault of the training.
+    # Threads and forks make counters slightly inconsistent. But a unit without a profile is a fault of the training.
     "-fprofile-correction",
     "-Werror=missing-profile",
     # By default, gcc makes code small instead of fast if the training has not run it. Somebody's application consists
     # of such commands.
     "-fprofile-partial-training",
+    *AT_LINK_TIME,
 ]
 
 
-class TunedBuild(build_ext):
-    """Builds the extensions with counters, trains them, and builds them again. Both builds compile the same C files."""
+class CompiledBuild(build_ext):
+    """Builds the library, and for each module a small extension that only imports the module from the library."""
 
     def build_extensions(self) -> None:
-        macros = subprocess.check_output([*self.compiler.compiler_so, "-dM", "-E", "-x", "c", os.devnull], text=True)
-        major = re.search(r"#define __GNUC__ (\d+)", macros)
-        if "__clang__" in macros or major is None or int(major[1]) < 10:
-            print("Tuning needs gcc 10 or later. This build is compiled, but not tuned.", file=sys.stderr)
-            super().build_extensions()
+        library, *importers = self.extensions
+        self._units = list(write_units(library, Path(self.build_temp, "units")))
+        self._importers = importers
+        self._gcc_version = gcc_version(self.compiler.compiler_so)
+        if self._gcc_version:
+            self._precompile_python_header()
+        # Only gcc 10 and later can leave alone what the training has not run.
+        if not IS_TUNED or self._gcc_version < 10:
+            self._build("compiling C", [], [])
             return
-        # The other extensions only import a module from the library of its group.
-        libraries = [each for each in self.extensions if each.name.endswith("__mypyc")]
-        with_options = [(each, [word.replace("-O1", "-O2") for word in each.extra_compile_args]) for each in libraries]
-        self._announce("compiling C with counters")
-        self._build_with(with_options, COUNTING, ["-fprofile-generate"])
-        self._announce("training")
+        self._build("compiling C with counters", COUNTING, ["-fprofile-generate"])
+        PROGRESS.write_text("training")
         self._train()
-        self._announce("compiling C with the profile")
-        self._build_with(with_options, USING_PROFILE, [])
-        Path(self.build_lib, "trivet_wire/tuned.txt").write_text(f"Compiled by gcc {major[1]} with a profile.\n")
+        self._build("compiling C with the profile", USING_PROFILE, AT_LINK_TIME)
+        Path(self.build_lib, "trivet_wire/tuned.txt").write_text(
+            f"Compiled by gcc {self._gcc_version} with a profile.\n"
+        )
 
-    def _announce(self, step: str) -> None:
-        """pip hides what a build prints, so deploy/wheels.sh shows this file."""
-        (TUNING / "step").write_text(step)
+    def _precompile_python_header(self) -> None:
+        """Reading Python.h is most of the work for a small extension. gcc takes Python.h.gch instead."""
+        folder = Path(self.build_temp, "header")
+        folder.mkdir(exist_ok=True)
+        options = [*(f"-I{each}" for each in self.compiler.include_dirs), *self._importers[0].extra_compile_args]
+        source = folder / "source.h"
+        source.write_text("#include <Python.h>\n")
+        subprocess.run([*self.compiler.compiler_so, *options, "-o", folder / "Python.h.gch", source], check=True)
+        for importer in self._importers:
+            importer.include_dirs = [str(folder)]
 
-    def _build_with(self, libraries: list[tuple[Extension, list[str]]], options: list[str], linking: list[str]) -> None:
-        for library, usual in libraries:
-            library.extra_compile_args = usual + options + AT_LINK_TIME
-            library.extra_link_args = linking + AT_LINK_TIME
-            Path(self.get_ext_fullpath(library.name)).unlink(missing_ok=True)
-        super().build_extensions()
+    def _build(self, step: str, options: list[str], link_options: list[str]) -> None:
+        library = self.extensions[0]
+
+        def compile_unit(source: Path, level: str) -> str:
+            arguments = [*library.extra_compile_args, level, *options]
+            [made] = self.compiler.compile([str(source)], include_dirs=library.include_dirs, extra_postargs=arguments)
+            return made
+
+        pool = ThreadPoolExecutor(count_compilers())
+        try:
+            units = [pool.submit(compile_unit, *unit) for unit in self._units]
+            importers = [pool.submit(self.build_extension, each) for each in self._importers]
+            for count, unit in enumerate(units):
+                PROGRESS.write_text(f"{step}: {count} of {len(units)} parts done")
+                unit.result()
+            PROGRESS.write_text(f"{step}: linking")
+            objects = [unit.result() for unit in units]
+            self.compiler.link_shared_object(objects, self.get_ext_fullpath(library.name), extra_postargs=link_options)
+            for importer in importers:
+                importer.result()
+        finally:
+            pool.shutdown(cancel_futures=True)
 
     def _train(self) -> None:
         """Each process adds its counters to files beside the object files, where gcc looks for them."""
@@ -199,27 +222,70 @@ class TunedBuild(build_ext):
         subprocess.run([sys.executable, *TRAINING], cwd=TUNING, env=os.environ | variables, check=True)
 
 
-def extensions(is_tuned: bool) -> list[Extension]:
-    """Return mypyc's extensions for the hot modules."""
+def write_units(library: Extension, folder: Path) -> Iterator[tuple[Path, str]]:
+    """Yield C files that together include all sources of the library, each with its level of optimization.
+
+    The slowest come first, so that all processors are busy until the end.
+    """
+    generated = {Path(each).stem: Path(each) for each in library.sources if Path(each).name.startswith("__native_")}
+    runtime = [Path(each) for each in library.sources if Path(each).stem not in generated]
+    tables = generated.pop(f"__native_{LIBRARY}")
+    hot = [[generated.pop(name) for name in sorted(map(c_name, files(each))) if name in generated] for each in HOT]
+    others: list[list[Path]] = [[]]
+    for path in generated.values():
+        if sum(each.stat().st_size for each in others[-1]) > UNIT_BYTES:
+            others.append([])
+        others[-1].append(path)
+    units = [(runtime + hot[0], "-O2"), *((each, "-O2") for each in hot[1:]), *((each, "-O1") for each in others)]
+    folder.mkdir(parents=True, exist_ok=True)
+    for number, (paths, level) in enumerate(unit for unit in [*units, ([tables], "-O0")] if unit[0]):
+        top_levels = [
+            name for path in paths for name in re.findall(r"char (\w+__top_level__)", path.read_text("utf-8"))
+        ]
+        lines = [
+            *(f'#include "{path.resolve()}"' for path in paths if path in runtime),
+            f"#include <__native_internal_{LIBRARY}.h>",
+            RUNS_ONCE,
+            *(f"RUNS_ONCE({name})" for name in top_levels),
+            *(f'#include "{path.resolve()}"' for path in paths if path not in runtime),
+        ]
+        (folder / f"{number}.c").write_text("\n".join([*lines, ""]), "utf-8")
+        yield folder / f"{number}.c", level
+
+
+def c_name(path: str) -> str:
+    """Return the name of the C file that mypyc writes for a module, without its suffix."""
+    return "__native_" + "___".join(Path(path).with_suffix("").parts[1:])
+
+
+def gcc_version(compiler: list[str]) -> int:
+    """Return the major version of gcc, or 0 for another compiler."""
+    macros = subprocess.check_output([*compiler, "-dM", "-E", "-x", "c", os.devnull], text=True)
+    major = re.search(r"#define __GNUC__ (\d+)", macros)
+    return int(major[1]) if major and "__clang__" not in macros else 0
+
+
+def count_compilers() -> int:
+    """Return how many compilers can run at once."""
+    processors = len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
+    memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    return max(1, min(processors, memory_bytes // MEMORY_FOR_EACH_COMPILER_BYTES))
+
+
+def extensions() -> list[Extension]:
+    """Translate the compiled modules to C. Return the library, and then the extension of each module."""
     from mypyc.build import mypycify  # noqa: PLC0415 (an interpreted installation does not need mypyc)
 
-    interpreted = files(INTERPRETED)
-    libraries: dict[str, set[str]] = defaultdict(set)
-    for path, name in {path: name for name, patterns in GROUPS.items() for path in files(patterns)}.items():
-        if path not in interpreted:
-            libraries["trivet_core" if is_tuned and name in JOINING_CORE else name].add(path)
-    groups = [(sorted(paths), name) for name, paths in libraries.items()]
-    modules = [module for group, _ in groups for module in group]
-    made = mypycify(["--strict", *modules], opt_level="3", debug_level="0", separate=groups)
+    PROGRESS.parent.mkdir(exist_ok=True)
+    PROGRESS.write_text("translating Python to C")
+    arguments = ["--strict", *sorted(files(COMPILED) - files(INTERPRETED))]
+    # mypy needs a gigabyte, which only the end of its process gives back.
+    with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as process:
+        options = {"opt_level": "1", "debug_level": "0", "multi_file": True, "group_name": LIBRARY}
+        made = process.submit(mypycify, arguments, **options).result()
     for extension in made:
-        # Only mypyc's own table exports functions, so calls within a library need no indirection. Looking for warnings
-        # in the generated code would take a third of the time.
-        options = [*extension.extra_compile_args, "-fvisibility=hidden", "-fno-plt", "-Wno-all"]
-        if extension.name.removesuffix("__mypyc") in MOSTLY_CALLS:
-            options.append("-O1")
-        extension.extra_compile_args = options + SAME_ON_ALL_PROCESSORS
-    # Compile the largest ones first, so that all processors are busy until the end.
-    return sorted(made, key=lambda extension: -Path(extension.sources[0]).stat().st_size)
+        extension.extra_compile_args = [*extension.extra_compile_args, *QUICKER, *SAME_ON_ALL_PROCESSORS]
+    return made
 
 
 def files(patterns: list[str]) -> set[str]:
@@ -234,26 +300,30 @@ def description() -> str:
     return re.sub(relative, r"\1", re.sub(f"!{relative}\n*", "", text))
 
 
-settings = tomllib.loads(Path("pyproject.toml").read_text(encoding="utf-8"))
-extras = settings["project"]["optional-dependencies"]
-compiled = "1" in (os.environ.get("TRIVET_COMPILED"), os.environ.get("TRIVET_TUNED"))
-if compiled and sys.platform == "win32":
-    sys.exit("Compiling Trivet needs Linux or macOS. On Windows, install it without TRIVET_COMPILED and TRIVET_TUNED.")
-# The compiler of macOS is clang.
-tuned = os.environ.get("TRIVET_TUNED") == "1" and sys.platform == "linux"
-# pip also runs this file to get the requirements and the metadata. Only a build needs the extensions.
-building = not {"bdist_wheel", "build_ext"}.isdisjoint(sys.argv)
-dependencies = settings["tool"]["trivet"]["dependencies"] + (extras["bounds"] if compiled else [])
-for_training = dependencies + extras["search"] + extras["training"] if tuned else []
-if tuned and building:
-    shutil.rmtree(TUNING, ignore_errors=True)
-    TUNING.mkdir(parents=True)
-setup(
-    long_description=description(),
-    long_description_content_type="text/markdown",
-    install_requires=dependencies,
-    setup_requires=extras["compile"] + for_training if compiled else [],
-    ext_modules=extensions(tuned) if compiled and building else [],
-    cmdclass={"build_ext": TunedBuild} if tuned else {},
-    options={"build_ext": {"parallel": os.cpu_count() or 1}, "build": {"build_base": str(TUNING)} if tuned else {}},
-)
+def main() -> None:
+    if IS_COMPILED and sys.platform == "win32":
+        sys.exit(
+            "Compiling Trivet needs Linux or macOS. On Windows, install it without TRIVET_COMPILED and TRIVET_TUNED."
+        )
+    settings = tomllib.loads(Path("pyproject.toml").read_text(encoding="utf-8"))
+    extras = settings["project"]["optional-dependencies"]
+    # pip also runs this file to get the requirements and the metadata. Only a build needs the extensions.
+    is_building = not {"bdist_wheel", "build_ext"}.isdisjoint(sys.argv)
+    dependencies = settings["tool"]["trivet"]["dependencies"] + (extras["bounds"] if IS_COMPILED else [])
+    for_training = dependencies + extras["search"] + extras["training"] if IS_TUNED else []
+    if IS_TUNED and is_building:
+        shutil.rmtree(TUNING, ignore_errors=True)
+        TUNING.mkdir(parents=True)
+    setup(
+        long_description=description(),
+        long_description_content_type="text/markdown",
+        install_requires=dependencies,
+        setup_requires=extras["compile"] + for_training if IS_COMPILED else [],
+        ext_modules=extensions() if IS_COMPILED and is_building else [],
+        cmdclass={"build_ext": CompiledBuild},
+        options={"build": {"build_base": str(TUNING)} if IS_TUNED else {}},
+    )
+
+
+if __name__ == "__main__":
+    main()

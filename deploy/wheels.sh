@@ -25,33 +25,14 @@ if ! deploy/has-compiler.sh "$python"; then
     exit 1
 fi
 
-count() { # ARGUMENTS OF FIND
-    find "$@" 2>/dev/null | wc -l | tr -d ' '
-}
-
-count_libraries() { # FURTHER TESTS OF FIND
-    count build/lib* build/tuning/lib* -name '*__mypyc*.so' "$@"
-}
-
-# pip hides the output of a build, so the files that it has written tell the progress.
+# pip hides the output of a build, so setup.py writes its step to a file.
 show_progress() {
     shown='' shown_at=0
     while sleep 1 && kill -0 $$ 2>/dev/null; do
         seconds=$(($(date +%s) - started))
-        groups=$(count build -maxdepth 1 -name '__native_*.c')
-        step="translating Python to C"
-        [ "$groups" = 0 ] || step=$(cat build/tuning/step 2>/dev/null || echo "compiling C")
-        case $step in
-        compiling*)
-            # The linker creates a library when it begins, and makes it executable when it ends. In a tuned build,
-            # gcc optimizes the whole library in between, which takes minutes.
-            step="$step: $(count_libraries -perm -u+x) of $groups libraries done"
-            linking=$(count_libraries ! -perm -u+x)
-            if [ "$linking" != 0 ] && [ -e build/tuning/step ]; then
-                step="$step, optimizing and linking $linking (this takes minutes)"
-            fi
-            ;;
-        esac
+        step=$(cat build/progress 2>/dev/null || echo "installing mypyc")
+        # The file is empty for a moment while it is written.
+        step=${step:-$shown}
         if [ "$step" != "$shown" ] || [ $((seconds - shown_at)) -ge 20 ]; then
             printf '%4d s  %s\n' "$seconds" "$step"
             shown=$step shown_at=$seconds
@@ -62,10 +43,10 @@ show_progress() {
 if [ "$tuned" = 1 ]; then
     echo "Compiling Trivet, training it, and compiling it again: this takes about 25 minutes on two processors."
 else
-    echo "Compiling Trivet with mypyc: this takes up to ten minutes on two processors."
+    echo "Compiling Trivet with mypyc: this takes about three minutes on two processors."
 fi
 # Files of an earlier build would get into the wheel.
-rm -rf build/lib* build/bdist* build/tuning $wheels
+rm -rf build/lib* build/bdist* build/tuning build/progress $wheels
 started=$(date +%s)
 show_progress &
 progress=$!

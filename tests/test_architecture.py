@@ -15,7 +15,6 @@ ROOT = Path(__file__).resolve().parent.parent
 PAGE = (ROOT / "docs" / "architecture.md").read_text()
 # Code blocks contain backticks of their own.
 NAMED = set(re.findall(r"`([^`\s]+)`", re.sub(r"```.*?```", "", PAGE, flags=re.DOTALL)))
-SETUP = (ROOT / "setup.py").read_text()
 SOURCE_ROOTS = ("wire", "node", "sentinel", "cluster_client", "deploy")
 
 
@@ -75,21 +74,45 @@ def test_tests_do_not_import_from_other_tests() -> None:
     assert wrong == []
 
 
+def _list_of_setup(name: str) -> list:
+    """The quick tests have no setuptools, and so cannot import setup.py."""
+    [code] = re.findall(rf"(?ms)^{name} = (\[.*?^\])", (ROOT / "setup.py").read_text())
+    return eval(code)
+
+
+def _files_of(patterns: list[str]) -> set[Path]:
+    assert [pattern for pattern in patterns if not any(ROOT.glob(pattern))] == []
+    return {path for pattern in patterns for path in ROOT.glob(pattern)}
+
+
+def _compiled_files() -> set[Path]:
+    return _files_of(_list_of_setup("COMPILED")) - _files_of(_list_of_setup("INTERPRETED"))
+
+
+def test_hot_modules_and_those_with_loops_for_each_build_are_compiled() -> None:
+    """IS_COMPILED is one flag for all modules. An interpreted module would take the loops that are slow there."""
+    hot = _files_of([pattern for patterns in _list_of_setup("HOT") for pattern in patterns])
+    sources = [path for root in SOURCE_ROOTS for path in (ROOT / root).glob("trivet_*/**/*.py")]
+    asking = {path for path in sources if "IS_COMPILED" in path.read_text()}
+    assert (hot | asking) - _compiled_files() == {ROOT / "node/trivet_node/system/installation.py"}
+
+
 def test_compiling_needs_only_the_libraries_that_pip_provides() -> None:
     """pip compiles with the extra "compile" alone, and mypyc fails for an import that it cannot find."""
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text())
     provided = {re.split("[<=>]", line)[0] for line in settings["project"]["optional-dependencies"]["compile"]}
     overrides = [each for each in settings["tool"]["mypy"]["overrides"] if each.get("ignore_missing_imports")]
     untyped = {module.removesuffix(".*") for each in overrides for module in each["module"]}
-    waiting = [path for group in re.findall(r'"((?:node|wire)/[^"{]+py)"', SETUP) for path in ROOT.glob(group)]
+    waiting = list(_compiled_files())
     reached, libraries = set(waiting), set()
     while waiting:
         for name in re.findall(r"^ *(?:import|from(?= \S+ import)) ([\w.]+)", waiting.pop().read_text(), re.MULTILINE):
             libraries.add(name.split(".")[0])
-            paths = {ROOT / root / f"{name.replace('.', '/')}.py" for root in ("node", "wire")}
+            paths = {ROOT / root / f"{name.replace('.', '/')}.py" for root in ("node", "sentinel", "wire")}
             waiting += [path for path in paths - reached if path.exists()]
             reached |= paths
-    assert libraries - sys.stdlib_module_names - provided - untyped == {"trivet_node", "trivet_wire", "mypy_extensions"}
+    own = {"trivet_node", "trivet_proxy", "trivet_wire"}
+    assert libraries - sys.stdlib_module_names - provided - untyped == {*own, "mypy_extensions"}
 
 
 def test_only_one_module_uses_what_only_linux_has() -> None:

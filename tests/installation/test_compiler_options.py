@@ -4,6 +4,7 @@ import platform
 import runpy
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -35,15 +36,13 @@ def output_with(options, directory):
 
 
 def test_each_extension_rounds_products_and_has_signed_characters(monkeypatch, tmp_path):
-    def extension(name, sources, extra_compile_args=(), **_):
-        return SimpleNamespace(name=name, sources=sources, extra_compile_args=extra_compile_args)
-
     # The real mypyc would take a minute.
-    builders = Mock(Extension=extension, build_ext=object)
-    builders.mypycify.return_value = [extension("trivet_values__mypyc", [__file__])]
+    builders = Mock(build_ext=object)
+    builders.mypycify.return_value = [SimpleNamespace(extra_compile_args=[])]
     for name in ("setuptools", "setuptools.command.build_ext", "mypyc.build"):
         monkeypatch.setitem(sys.modules, name, builders)
-    monkeypatch.chdir(ROOT)
-    extensions = runpy.run_path("setup.py")["extensions"](False)
+    monkeypatch.setattr("concurrent.futures.ProcessPoolExecutor", lambda *_: ThreadPoolExecutor())
+    monkeypatch.chdir(tmp_path)
+    [extension] = runpy.run_path(ROOT / "setup.py")["extensions"]()
     assert output_with([], tmp_path) == "5.55112e-17 200"
-    assert {output_with(each.extra_compile_args, tmp_path) for each in extensions} == {"0 -56"}
+    assert output_with(extension.extra_compile_args, tmp_path) == "0 -56"

@@ -294,27 +294,19 @@ def test_the_shown_command_and_that_of_the_manual_compile(folder, quickly_compil
 @pytest.mark.release
 @pytest.mark.needs("gcc", "make", "objdump")
 def test_make_tuned_compiles_with_the_profiles_of_the_node_and_the_proxy(folder, source):
-    """One small library is only in the node, one only in the proxy. The training is short."""
+    """One compiled module runs only in the node, and one only in the proxy. The training is short."""
     run(folder, "git", "clone", source, "trivet")
     clone = folder / "trivet"
-    groups = {
-        "trivet_small": ["wire/trivet_wire/build.py"],
-        "trivet_node_only": ["node/trivet_node/keyspace/segments.py"],
-        "trivet_proxy_only": ["sentinel/trivet_proxy/shell/wanted.py"],
-    }
     # gcc puts a function into the section .text.hot only if a profile says so. The linker would merge the sections.
-    small = f"GROUPS = {groups}\nTRAINING += ['--scale', '0.02', 'scripts', 'proxy']\n"
-    small += "USING_PROFILE += ['-ffat-lto-objects']\ntuned = "
-    (clone / "setup.py").write_text((clone / "setup.py").read_text().replace("\ntuned = ", f"\n{small}"))
+    small = "TRAINING += ['--scale', '0.02', 'scripts', 'proxy']\nUSING_PROFILE += ['-ffat-lto-objects']"
+    modules = ("node/trivet_node/keyspace/segments.py", "sentinel/trivet_proxy/shell/wanted.py")
+    compile_few_modules(clone, *modules, further_code=small)
     assert "not tuned" not in run(clone, "make", "tuned", f"PYTHON={sys.executable}")
-
-    def hot_functions(library):
-        [path] = (clone / "build/tuning").rglob(f"__native_{library}.o")
-        return {line.split()[-1] for line in run(clone, "objdump", "--syms", path).splitlines() if " .text.hot" in line}
-
-    assert any(name.endswith("Segment___find") for name in hot_functions("trivet_node_only"))
-    assert not any(name.endswith("check_invariants") for name in hot_functions("trivet_node_only"))
-    assert any(name.startswith("CPyDef_") for name in hot_functions("trivet_proxy_only"))
+    symbols = run(clone, "objdump", "--syms", *clone.glob("build/tuning/temp*/units/*.o"))
+    hot = {line.split()[-1] for line in symbols.splitlines() if " .text.hot" in line}
+    assert any(name.endswith("Segment___find") for name in hot)
+    assert not any(name.endswith("check_invariants") for name in hot)
+    assert any(name.startswith("CPyDef_") and "wanted" in name for name in hot)
     with zipfile.ZipFile(next(clone.glob("build/wheels/trivet-*.whl"))) as wheel:
         assert not [name for name in wheel.namelist() if name.endswith((".gcda", ".pyc"))]
         assert not [name for name in wheel.namelist() if name.endswith(".so") and b"__gcov" in wheel.read(name)]

@@ -28,14 +28,10 @@ optional-dependencies.search = []
 [tool.setuptools.packages.find]
 where = ["node"]
 """
-# A Python whose pip leaves the files of a tuned build that links two of three libraries, until its input ends.
-LINKING_PYTHON = """#!/bin/sh
+# A Python whose pip stays in one step of the build, until its input ends.
+BUILDING_PYTHON = """#!/bin/sh
 [ "$1" = -m ] || exit 0
-mkdir -p build/tuning/lib
-echo 'compiling C with the profile' >build/tuning/step
-touch build/tuning/lib/a__mypyc.so build/tuning/lib/b__mypyc.so build/tuning/lib/c__mypyc.so
-chmod +x build/tuning/lib/a__mypyc.so
-touch build/__native_a.c build/__native_b.c build/__native_c.c
+printf 'compiling C: 1 of 3 parts done' >build/progress
 read -r line
 """
 
@@ -91,14 +87,13 @@ def test_only_tuned_wheels_serve_a_tuned_build(built):
     assert is_current(built)
 
 
-def test_a_library_is_not_done_while_it_is_linked(built):
-    for name, text in (("python", LINKING_PYTHON), ("deploy/has-compiler.sh", "#!/bin/sh\n")):
+def test_the_step_of_the_build_is_shown(built):
+    for name, text in (("python", BUILDING_PYTHON), ("deploy/has-compiler.sh", "#!/bin/sh\n")):
         (built / name).write_text(text)
         (built / name).chmod(0o755)
     command = [built / "deploy/wheels.sh", built / "python"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as build:
-        shown = next(line for line in build.stdout if "of 3 libraries" in line)
-    assert "with the profile: 1 of 3 libraries done, optimizing and linking 2 " in shown
+        assert any(line.endswith(" s  compiling C: 1 of 3 parts done\n") for line in build.stdout)
 
 
 @pytest.mark.release

@@ -3,9 +3,8 @@
 from pathlib import Path
 
 
-def compile_few_modules(clone: Path) -> None:
-    """Change the clone's setup.py, so that it compiles only trivet_wire.build."""
+def compile_few_modules(clone: Path, *modules: str, further_code: str = "") -> None:
+    """Change the clone's setup.py, so that it compiles only trivet_wire.build and these files."""
     setup = clone / "setup.py"
-    before, after = setup.read_text().split("\ncompiled = ")
-    groups = {"trivet_small": ["wire/trivet_wire/build.py"]}
-    setup.write_text(f"{before}\nGROUPS = {groups}\ncompiled = {after}")
+    before, main, after = setup.read_text().partition('if __name__ == "__main__":')
+    setup.write_text(f"{before}COMPILED = {['wire/trivet_wire/build.py', *modules]}\n{further_code}\n{main}{after}")
