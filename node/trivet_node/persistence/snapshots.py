@@ -98,12 +98,15 @@ class SnapshotState:
         return dirty - self._saved_dirty
 
     def due(self, now_ms: int, dirty: int) -> tuple[int, int] | None:
-        """Return the save point that is reached, or None."""
+        """Return the save point that is reached, or None.
+
+        After a failure, any save point counts as reached: the node refuses writes, so no change would ever reach one.
+        """
         if self.in_progress or self.waits_after_failure(now_ms):
             return None
         changes = self.changes(dirty)
         for seconds, needed in self.points:
-            if changes >= needed and now_ms - self.last_save_ms > seconds * MS_PER_S:
+            if not self.last_succeeded or (changes >= needed and now_ms - self.last_save_ms > seconds * MS_PER_S):
                 return seconds, needed
         return None
 

@@ -183,7 +183,6 @@ def test_a_node_of_a_cluster_saves_its_file_on_a_full_disk(simulate):
 
 
 @pytest.mark.long
-@pytest.mark.xfail(strict=True, reason="a failed snapshot is repeated only at a save point, which needs a change")
 def test_a_primary_without_changes_returns_to_its_shard_after_a_failed_snapshot(simulate):
     """It answers PING with MISCONF, so the sentinels replace it, and do not make it a replica while that lasts."""
     system = simulate(Deployment(mode="async", appendfsync="", settings={"save": "2 1"}))

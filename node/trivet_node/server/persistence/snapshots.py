@@ -71,7 +71,7 @@ def must_save_history(server: Server) -> bool:
 
 
 def save_if_due(server: Server) -> None:
-    """Start a snapshot in the background if one is scheduled, a save point is reached, or none names the history."""
+    """Start a snapshot in the background if one is scheduled, is due, has failed, or none names the history."""
     snapshots = server.snapshots
     if snapshots.in_progress or server.aof.is_rewriting:
         return
@@ -83,7 +83,10 @@ def save_if_due(server: Server) -> None:
         return
     point = snapshots.due(now_ms, int(server.keyspace.dirty))
     if point is not None:
-        server.log.notice(f"{point[1]} changes in {point[0]} seconds. Saving...")
+        if snapshots.last_succeeded:
+            server.log.notice(f"{point[1]} changes in {point[0]} seconds. Saving...")
+        else:
+            server.log.notice("The last snapshot has failed. Saving again...")
         start_background_save(server)
 
 
