@@ -1,13 +1,14 @@
-# A cluster of six nodes and three sentinels. `docker-compose up -d` ends when it is ready. docs/containers.md explains it.
+# A cluster of six nodes and three sentinels. `docker compose up -d` builds the image if it is missing, and ends when the
+# cluster is ready. docs/containers.md explains it.
 #
 #     redis-cli -c -p 7001                                          from this machine; nodes listen on 127.0.0.1:7001 to 7006
 #     redis-cli -p 26379 sentinel masters                           sentinels listen on 127.0.0.1:26379 to 26381
-#     docker-compose exec node-1 redis-cli -c                       in the network; other containers use node-1:6379
+#     docker compose exec node-1 redis-cli -c                       in the network; other containers use node-1:6379
 #     trivet cluster check 127.0.0.1:7001 --ignore one-host         all tools work from this machine, too
 #
 # A file .env can set the ports (NODE_1_PORT ...), TRIVET_PASSWORD, TRIVET_SETTINGS and TRIVET_REPLICATION_MODE=async.
 # Without the last, replication is synchronous, and no crash, power failure or failover loses an acknowledged write.
-# TRIVET_IMAGE=trivet:interpreted chooses an image that is quick to build, but slower. The default is compiled.
+# The image is compiled. If you change the source, TRIVET_IMAGE=trivet:interpreted is quicker to build, but runs slower.
 # In the containers, redis-cli and the tools know the password. On this machine, export it as REDISCLI_AUTH.
 
 x-image: &image

@@ -4,7 +4,7 @@
 #     docker build -f deploy/image/Dockerfile -t trivet .
 #
 # If `make wheel` has compiled the current sources for the base image's Python, the build uses those wheels. Otherwise it
-# compiles, which takes about ten minutes. `--build-arg TRIVET_IMAGE=trivet:interpreted` skips the compilation, and
+# compiles, which takes about three minutes. `--build-arg TRIVET_IMAGE=trivet:interpreted` skips the compilation, and
 # `--build-arg TRIVET_TUNED=1` makes a tuned build, which takes several times as long.
 
 # Without the name of a Debian release, the compiler and redis-cli would change to versions that no test has run.
@@ -15,11 +15,13 @@ ARG TRIVET_IMAGE=trivet:latest
 ARG TRIVET_TUNED=0
 COPY . /source
 # A copy from Windows can lack executable bits, and have CRLF: `git pull` applies .gitattributes only to changed files.
+# Docker would copy and keep the compiler's files in `build` as part of the layer.
 RUN cd /source \
     && grep -rIlZP '\r$' . | xargs -0r sed -i 's/\r$//' \
     && chmod 755 deploy/*.sh deploy/image/*.sh deploy/image/*.py \
     && chmod 644 deploy/image/*.conf \
-    && deploy/image/install.sh
+    && deploy/image/install.sh \
+    && rm -rf build
 
 FROM ${BASE}
 # Any user may create files in a new volume, for `--user`. A mounted directory is first given to the user trivet, who may

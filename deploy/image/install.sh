@@ -18,8 +18,10 @@ fail() {
 install_tools() { # PACKAGE...
     python3 -m pip --version >/dev/null 2>&1 || set -- "$@" python3-pip python3-dev
     [ $# != 0 ] || return 0
+    echo "Installing from Debian: $*"
     apt-get update -qq
-    apt-get install -qq --no-install-recommends "$@" >/dev/null
+    # A build that is interrupted starts again, so dpkg need not wait for the disk.
+    apt-get install -qq --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "$@" >/dev/null
 }
 
 # Wheels that a newer Linux has compiled would install, and then fail at the first import.
@@ -31,11 +33,13 @@ wheels_need_newer_libc() {
 
 install_compiled() {
     if ! deploy/wheels.sh python3 --check || wheels_need_newer_libc; then
-        echo "Compiling needs 3 GB of memory. TRIVET_IMAGE=trivet:interpreted chooses an image that is quicker to build."
+        echo "Compiling needs 1.5 GB of memory. TRIVET_IMAGE=trivet:interpreted chooses an image that is quicker to build."
         rm -rf build/wheels
+        # With make, the link step of a tuned build uses all processors.
         install_tools gcc libc6-dev make
         deploy/wheels.sh python3
     fi
+    echo "Installing the compiled Trivet."
     # The base image may lack pip. A wheel can run without installation.
     PYTHONPATH=$(ls "$PWD"/build/wheels/pip-*.whl) /opt/trivet/bin/python -m pip install \
         --quiet --no-compile --no-index --find-links build/wheels 'trivet[search]'
@@ -64,5 +68,6 @@ for name in redis-server redis-sentinel valkey-server valkey-sentinel docker-ent
 done
 ln -s redis-cli /opt/trivet/bin/valkey-cli
 cp deploy/image/health.sh /opt/trivet/bin/trivet-health
+echo "Writing bytecode."
 # Bytecode that names its source by the time of modification would be ignored if a copy between layers changed that time.
 /opt/trivet/bin/python -m compileall -q -f -j 0 --invalidation-mode checked-hash -x '/numpy/.*tests/' /opt/trivet/lib

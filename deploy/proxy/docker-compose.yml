@@ -1,6 +1,6 @@
 # A primary, a replica and three sentinels with synchronous replication, behind one address. docs/containers.md explains it.
 #
-#     docker-compose -f deploy/proxy/docker-compose.yml up -d
+#     docker compose -f deploy/proxy/docker-compose.yml up -d
 #     redis://127.0.0.1:6379        from this machine; other containers of the network use redis://proxy:6379
 #
 # Variables can set PROXY_PORT, TRIVET_BIND, TRIVET_PASSWORD, TRIVET_SETTINGS, TRIVET_IMAGE and TRIVET_BASE. Compose reads
