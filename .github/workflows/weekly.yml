@@ -15,14 +15,13 @@ jobs:
       stages: '["release-interpreted", "release-compiled", "release-alone"]'
       timeout-minutes: 90
 
-  # The README's first steps on a real ARM processor. In `test`, an emulated ARM node runs beside one on x86.
+  # The README's first steps on a real ARM processor.
   compose-on-arm:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v6
-      - run: docker compose build
-      - run: timeout 300 docker compose up --wait
+      - run: timeout 900 docker compose up -d
       - name: Try the cluster
         shell: bash
         run: |

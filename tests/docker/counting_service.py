@@ -1,4 +1,4 @@
-"""A web service for a container. It uses the servers that its variables name. With $BUG, the first error ends it."""
+"""A web service for a container. It uses the servers that its variables name."""
 
 import os
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -35,12 +35,9 @@ class Page(BaseHTTPRequestHandler):
             with connect() as client:
                 client.incr("a")
         except (redis.RedisError, redis.exceptions.RedisClusterException):
-            if os.environ.get("BUG"):
-                os._exit(1)
             status = 503
         self.send_response(status)
         self.end_headers()
 
 
-address = ("127.0.0.1", int(os.environ["PORT"])) if "PORT" in os.environ else ("", 8000)
-ThreadingHTTPServer(address, Page).serve_forever()
+ThreadingHTTPServer(("", 8000), Page).serve_forever()

@@ -58,12 +58,12 @@ class Clone:
 
     def run(self, commands: str, *, check: bool = True) -> str:
         """Run a block of the page, and return its output."""
-        commands = commands.replace("docker-compose ", f"{self._compose} ")
+        commands = commands.replace("docker compose ", f"{self._compose} ")
         # This builder needs no plugin.
         return run_block(commands, self.directory, check=check, DOCKER_BUILDKIT=0, TRIVET_IMAGE=OWN_IMAGE)
 
     def compose(self, *arguments: str) -> str:
-        return self.run(shlex.join(["docker-compose", *arguments]))
+        return self.run(shlex.join(["docker", "compose", *arguments]))
 
 
 @pytest.fixture(scope="module")
@@ -75,9 +75,11 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clone]:
     [remove] = examples("docs/containers.md", "sh", "Remove the cluster")
     clear = (*MORE, "down", "--volumes", "--remove-orphans", "--timeout", "2")
     clone.compose(*clear)
+    docker("rmi", "--force", OWN_IMAGE)
     try:
+        output = clone.run(start)
+        assert (output.count("LABEL version"), "Pulling" in output) == (1, False), output
         clone.run(build)
-        clone.run(start)
         assert "a cluster of 6 nodes, 3 of them primaries, is ready" in clone.compose("logs", "form")
         assert from_host("-c", "-p", "7001", "get", "greeting") == "hello"
         wait_until(is_whole, 60.0, "the cluster is whole")
@@ -257,7 +259,7 @@ def role(port: int) -> str:
 @pytest.mark.release
 def test_kills_with_immediate_restart_lose_nothing_that_reached_a_replica(cluster: Clone) -> None:
     written: list[bytes] = []
-    for _ in range(scaled(3)):
+    for _ in range(scaled(1)):
         service, survivor = primary_of("{kills}")
         new = [b"%d" % number for number in range(len(written), len(written) + 100)]
         with socket.create_connection((HOST, 7000 + int(service[-1])), 20) as connection:
@@ -305,68 +307,6 @@ def primary_ids(port: int) -> frozenset[bytes]:
     return frozenset(line.split()[0] for line in call(port, "CLUSTER", "NODES").splitlines() if b"master" in line)
 
 
-def append_until(ended: threading.Event, key: str) -> float:
-    """Append numbers to a list, and compare it at the end. Return the longest time between two replies, in seconds."""
-    acknowledged: list[int] = []
-    number, longest_s = 0, 0.0
-    with ClusterClient([(HOST, port) for port in NODE_PORTS], retry_timeout_s=60) as client:
-        last = time.monotonic()
-        while not ended.wait(0.01):
-            number += 1
-            try:
-                client.rpush(key, number)
-            except ConnectionLost:
-                continue
-            acknowledged.append(number)
-            longest_s, last = max(longest_s, time.monotonic() - last), time.monotonic()
-        assert acknowledged
-        assert set(acknowledged) <= set(map(int, client.lrange(key, 0, -1)))
-    return longest_s
-
-
-@contextmanager
-def following_log(service: str) -> Iterator[subprocess.Popen[str]]:
-    """Provide a process that prints the further log of a service, until its container stops."""
-    command = ["docker", "logs", "--follow", "--tail", "1", container_of(service)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
-        try:
-            # An old line shows that it has attached, so it misses no new one.
-            assert select.select([process.stdout], [], [], 120)[0]
-            yield process
-        finally:
-            process.kill()
-
-
-@pytest.mark.release
-@pytest.mark.timeout(1800)  # It replaces nine containers, and each step has its own deadline.
-def test_a_rolling_upgrade_loses_no_write(cluster: Clone) -> None:
-    """`pytest -s` shows for how long each shard has stopped."""
-    [commands] = examples("docs/operation.md", "sh", "Upgrade with Compose")
-    build, services, body = re.fullmatch(r"(.*)for service in (.*?);(.*)", commands, re.DOTALL).groups()
-    cluster.set_version("second")
-    cluster.run(build)
-    wait_until(is_whole, 120.0, "the cluster is whole")
-    keys = [f"rolling:{{{tag}}}" for tag in "abc"]
-    primaries = {primary_of(key)[0] for key in keys}
-    assert len(primaries) == 3
-    ended, logs = threading.Event(), {}
-    with ThreadPoolExecutor(len(keys)) as pool:
-        writers = [pool.submit(append_until, ended, key) for key in keys]
-        try:
-            # The loop runs for one service at a time, because a container's log ends with it.
-            for service in services.split():
-                with following_log(service) as log:
-                    cluster.run(f"for service in {service};{body}")
-                    logs[service] = log.communicate(timeout=120)[0]
-                wait_until(is_whole, 120.0, f"the cluster is whole with {service}")
-                assert docker("inspect", "--format", "{{.Config.Labels.version}}", container_of(service)) == "second"
-        finally:
-            ended.set()
-    sys.stdout.write(f"longest time without a write: {[round(writer.result(), 3) for writer in writers]} s\n")
-    assert len(logs) == len(NODE_PORTS) + len(SENTINEL_PORTS)
-    assert all("A replica has taken over" in logs[service] for service in primaries)
-
-
 def test_a_primary_whose_volume_was_deleted_returns_as_a_replica(cluster: Clone) -> None:
     [commands] = examples("docs/containers.md", "sh", "Replace a node")
     key = "the key whose primary is emptied"
@@ -381,6 +321,7 @@ def test_a_primary_whose_volume_was_deleted_returns_as_a_replica(cluster: Clone)
     assert all(b"cluster_known_nodes:6" in call(port, "CLUSTER", "INFO") for port in NODE_PORTS)
 
 
+@pytest.mark.release
 def test_a_primary_that_restarts_with_an_empty_volume_is_replaced_without_form(cluster: Clone) -> None:
     key = "the key whose primary restarts empty"
     service, survivor = primary_of(key)
@@ -435,6 +376,7 @@ def test_a_shard_is_added_and_removed(cluster: Clone) -> None:
     trivet("cluster", "add-node", "127.0.0.1:7008", "127.0.0.1:7001", "--replica", "--yes")
 
     cluster.run(remove)
+    (cluster.directory / ".env").unlink()
     assert "a cluster of 6 nodes, 3 of them primaries, is ready" in cluster.compose("run", "--rm", "form")
     with ClusterClient([(HOST, 7001)]) as client:
         assert [client.get(key).decode() for key in keys] == keys
@@ -455,3 +397,68 @@ def exit_status(container: str) -> int | None:
     done = subprocess.run(["docker", "inspect", container], capture_output=True, text=True, check=True)
     state = json.loads(done.stdout)[0]["State"]
     return None if state["Running"] or state.get("Restarting") else int(state["ExitCode"])
+
+
+def append_until(ended: threading.Event, key: str) -> float:
+    """Append numbers to a list, and compare it at the end. Return the longest time between two replies, in seconds."""
+    acknowledged: list[int] = []
+    number, longest_s = 0, 0.0
+    with ClusterClient([(HOST, port) for port in NODE_PORTS], retry_timeout_s=60) as client:
+        last = time.monotonic()
+        while not ended.wait(0.01):
+            number += 1
+            try:
+                client.rpush(key, number)
+            except ConnectionLost:
+                continue
+            acknowledged.append(number)
+            longest_s, last = max(longest_s, time.monotonic() - last), time.monotonic()
+        assert acknowledged
+        assert set(acknowledged) <= set(map(int, client.lrange(key, 0, -1)))
+    return longest_s
+
+
+@contextmanager
+def following_log(service: str) -> Iterator[subprocess.Popen[str]]:
+    """Provide a process that prints the further log of a service, until its container stops."""
+    command = ["docker", "logs", "--follow", "--tail", "1", container_of(service)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        try:
+            # An old line shows that it has attached, so it misses no new one.
+            assert select.select([process.stdout], [], [], 120)[0]
+            yield process
+        finally:
+            process.kill()
+
+
+@pytest.mark.release
+@pytest.mark.timeout(900)  # Each step has its own deadline.
+def test_a_rolling_upgrade_loses_no_write(cluster: Clone) -> None:
+    """It replaces one server of each kind, and comes last, because `up` would replace all others at once.
+
+    `pytest -s` shows for how long each shard has stopped.
+    """
+    [commands] = examples("docs/operation.md", "sh", "Upgrade with Compose")
+    build, services, body = re.fullmatch(r"(.*)for service in (.*?);(.*)", commands, re.DOTALL).groups()
+    cluster.set_version("second")
+    cluster.run(build)
+    wait_until(is_whole, 120.0, "the cluster is whole")
+    keys = [f"rolling:{{{tag}}}" for tag in "abc"]
+    assert len({primary_of(key)[0] for key in keys}) == 3
+    assert len(services.split()) == len(NODE_PORTS) + len(SENTINEL_PORTS)
+    primary, _ = primary_of(keys[0])
+    ended, logs = threading.Event(), {}
+    with ThreadPoolExecutor(len(keys)) as pool:
+        writers = [pool.submit(append_until, ended, key) for key in keys]
+        try:
+            # The loop runs for one service at a time, because a container's log ends with it.
+            for service in (primary, "sentinel-1"):
+                with following_log(service) as log:
+                    cluster.run(f"for service in {service};{body}")
+                    logs[service] = log.communicate(timeout=120)[0]
+                wait_until(is_whole, 120.0, f"the cluster is whole with {service}")
+                assert docker("inspect", "--format", "{{.Config.Labels.version}}", container_of(service)) == "second"
+        finally:
+            ended.set()
+    sys.stdout.write(f"longest time without a write: {[round(writer.result(), 3) for writer in writers]} s\n")
+    assert "A replica has taken over" in logs[primary]

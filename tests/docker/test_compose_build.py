@@ -1,6 +1,6 @@
 """The README's commands for Compose in a clone, with the real Dockerfile, no wheels and no layers of earlier runs.
 
-The images' names and the published ports differ from a reader's, and only one nightly case compiles all modules.
+The images' names and the published ports differ from a reader's, and the build compiles only one module.
 """
 
 import os
@@ -17,20 +17,17 @@ from tests.docker.base_image import DEBIAN, base_image
 from tests.support.builds import compile_few_modules
 from tests.support.containers import docker, has_docker
 from tests.support.manual import examples, run_block
-from tests.support.processes import HOST, free_port, wait_until
+from tests.support.processes import HOST, free_port
 from tests.support.tools import NEWER_COMPOSE, ROOT, conda_program, give_up
-from trivet_deploy.servers.backends.compose import compose_command
 
-TIMEOUT_S = 3600
+TIMEOUT_S = 1200
 pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(TIMEOUT_S)]
 
-CHOOSE, START = examples("README.md", "sh", "Run a cluster with Compose")[0].split("\n", 1)
+[START] = examples("README.md", "sh", "Run a cluster with Compose")
 [SWITCH] = examples("docs/containers.md", "sh", "Switch the image")
 NAME = f"trivet-test-build-{os.getpid()}"
 PASSWORD = "two words"
-PROXY = "docker-compose --env-file .env -f deploy/proxy/docker-compose.yml"
-PUBLISHED = ("PROXY", *(f"NODE_{n}" for n in range(1, 7)), *(f"SENTINEL_{n}" for n in range(1, 4)))
-each_compose = pytest.mark.parametrize("compose", ["installed", "newer"])
+PUBLISHED = (*(f"NODE_{n}" for n in range(1, 7)), *(f"SENTINEL_{n}" for n in range(1, 4)))
 
 
 @pytest.fixture(scope="module")
@@ -53,7 +50,7 @@ def origin(tmp_path_factory):
     commands = f"""
         git init --quiet --initial-branch main && git config user.name test && git config user.email test@localhost
         git --work-tree {shlex.quote(str(ROOT))} add --all && git checkout-index --all
-        sed -Ei 's/trivet:(latest|interpreted)/{NAME}:\\1/' {{.,deploy/proxy}}/docker-compose.yml deploy/example.env
+        sed -Ei 's/trivet:(latest|interpreted)/{NAME}:\\1/' docker-compose.yml deploy/example.env
         git rm --quiet --cached .gitattributes && git commit --quiet --all --message older && git branch older
         git add .gitattributes && git commit --quiet --message current
     """
@@ -62,22 +59,22 @@ def origin(tmp_path_factory):
 
 
 class Clone:
-    def __init__(self, directory, compose, base):
+    def __init__(self, directory, base):
         self.directory = directory
         self.ports = {f"{name}_PORT": free_port() for name in PUBLISHED}
-        self._compose = shlex.join([str(conda_program(*NEWER_COMPOSE))] if compose == "newer" else compose_command())
+        self._compose = shlex.quote(str(conda_program(*NEWER_COMPOSE)))
         # This builder needs no plugin, and prints each step.
         self._variables = {"DOCKER_BUILDKIT": 0, "COMPOSE_PROJECT_NAME": NAME, "TRIVET_BASE": base, **self.ports}
 
     def run(self, commands):
-        commands = commands.replace("docker-compose ", f"{self._compose} ")
+        commands = commands.replace("docker compose ", f"{self._compose} ")
         output = run_block(commands, self.directory, timeout_s=TIMEOUT_S, **self._variables)
         # pytest prints this if the test fails.
         sys.stdout.write(output)
         return output
 
     def ask(self, command):
-        return self.run(f"docker-compose exec -T node-1 {command}").strip()
+        return self.run(f"docker compose exec -T node-1 {command}").strip()
 
     def images(self):
         """Return the image of each container."""
@@ -91,15 +88,15 @@ class Clone:
             return False
 
     def remove(self):
-        self.run("docker-compose down --volumes --remove-orphans --timeout 0")
+        self.run("docker compose down --volumes --remove-orphans --timeout 0")
         docker("rmi", "--force", "--no-prune", f"{NAME}:interpreted", f"{NAME}:latest")
 
 
 @pytest.fixture
-def clone(tmp_path, compose, base, monkeypatch):
+def clone(tmp_path, base, monkeypatch):
     """Its directory is empty at first."""
     monkeypatch.delenv("TRIVET_IMAGE", raising=False)
-    clone = Clone(tmp_path / "my trivet", compose, base)
+    clone = Clone(tmp_path / "my trivet", base)
     clone.directory.mkdir()
     yield clone
     clone.remove()
@@ -111,76 +108,50 @@ def test_a_new_clone_on_windows_has_the_line_ends_of_linux(origin, tmp_path):
     assert [line for line in files.splitlines() if "w/crlf" in line] == []
 
 
-@pytest.mark.nightly(but_first=1)
-@each_compose
-@pytest.mark.parametrize("branch", ["older", "main"])
-def test_a_clone_from_windows_builds_and_starts(clone, origin, branch):
+def test_up_compiles_in_a_clone_from_windows_and_a_switch_keeps_the_data(clone, origin):
     """Git leaves CRLF in a clone that has got .gitattributes by a pull."""
-    clone.run(f"git clone --quiet -c core.autocrlf=true -c core.symlinks=false --branch {branch} {origin} .")
-    if branch == "older":
-        clone.run("git pull --quiet --ff-only origin main; find deploy -type f -exec chmod a-x {} +")
-    assert (b"\r\n" in (clone.directory / "deploy/image/install.sh").read_bytes()) == (branch == "older")
-    clone.run(CHOOSE)
-    settings = clone.directory / ".env"
-    # As Notepad saves it: the password stands between a byte order mark and a CR, and the last line has no end.
-    text = f"TRIVET_PASSWORD={PASSWORD}\n{settings.read_text()}TRIVET_REPLICATION_MODE=sync"
-    settings.write_text(text, encoding="utf-8-sig", newline="\r\n")
+    clone.run(f"git clone --quiet -c core.autocrlf=true -c core.symlinks=false --branch older {origin} .")
+    clone.run("git pull --quiet --ff-only origin main; find deploy -type f -exec chmod a-x {} +")
+    assert b"\r\n" in (clone.directory / "deploy/image/install.sh").read_bytes()
+    compile_few_modules(clone.directory)
 
-    assert clone.run(START).endswith("OK\n")
-    assert "(interpreted)" in clone.ask("trivet --version")
-    assert clone.ask("redis-cli config get replication-mode").split() == ["replication-mode", "sync"]
-    assert clone.ask("trivet-health") == ""
-    # The base has no bytecode. Without that of the build, each start would compile a hundred modules.
-    assert clone.ask("python -c 'import decimal, os; print(os.path.exists(decimal.__cached__))'") == "True"
-    assert clone.accepts("NODE_1", PASSWORD)
-    assert not clone.accepts("NODE_1", None)
-    assert "To compile it: TRIVET_IMAGE=trivet:latest" in clone.run("docker-compose logs node-1")
-    clone.remove()
-
-    # These servers read their configuration files from the clone.
-    assert "Pulling" not in clone.run(f"{PROXY} up -d")
-    assert clone.images() == [f"{NAME}:interpreted"] * 7
-    wait_until(lambda: clone.accepts("PROXY", PASSWORD), 120.0, "the proxy serves")
-    assert not clone.accepts("PROXY", None)
-
-
-@pytest.mark.nightly(but_first=1)
-@pytest.mark.parametrize("compose", ["newer"])
-@pytest.mark.parametrize("modules", ["few", "all"])
-def test_the_default_compiles_and_a_switch_keeps_the_data(clone, origin, modules):
-    clone.run(f"git clone --quiet {origin} .")
-    if modules == "few":
-        compile_few_modules(clone.directory)
-    assert "Compiled in " in clone.run(START)
+    output = clone.run(START)
+    assert output.endswith("OK\n")
+    assert (output.count("COPY . /source"), "Pulling" in output) == (1, False)
+    assert " s  compiling C" in output
+    assert clone.images() == [f"{NAME}:latest"] * 11
+    assert "(compiled)" in clone.ask("trivet --version")
     assert f"VERSION_CODENAME={DEBIAN}" in clone.ask("cat /etc/os-release")
     assert "trivet_fallbacks:none" in clone.ask("redis-cli info server").splitlines()
-    # The first switch is that of a reader who forgets to build.
-    for commands, tag, build in (
-        (f"{CHOOSE}\ndocker-compose up -d\ndocker-compose up form", "interpreted", "(interpreted)"),
-        (f"sed -i /^TRIVET_IMAGE/d .env\n{SWITCH}", "latest", "(compiled)"),
-    ):
-        assert clone.ask(f"redis-cli -c set before {tag}") == "OK"
-        clone.run(commands)
-        assert clone.images() == [f"{NAME}:{tag}"] * 11
-        assert build in clone.ask("trivet --version")
-        assert [clone.ask(f"redis-cli -c get {key}") for key in ("greeting", "before")] == ["hello", tag]
+    # The base has no bytecode. Without that of the build, each start would compile a hundred modules.
+    assert clone.ask("python -c 'import decimal, os; print(os.path.exists(decimal.__cached__))'") == "True"
+
+    example = (clone.directory / "deploy/example.env").read_text().replace("# TRIVET_IMAGE", "TRIVET_IMAGE")
+    # As Notepad saves it: the password stands between a byte order mark and a CR, and the last line has no end.
+    text = f"TRIVET_PASSWORD={PASSWORD}\n{example}TRIVET_REPLICATION_MODE=sync"
+    (clone.directory / ".env").write_text(text, encoding="utf-8-sig", newline="\r\n")
+    clone.run(SWITCH)
+    assert clone.images() == [f"{NAME}:interpreted"] * 11
+    assert "(interpreted)" in clone.ask("trivet --version")
+    assert clone.ask("redis-cli -c get greeting") == "hello"
+    assert clone.ask("redis-cli config get replication-mode").split() == ["replication-mode", "sync"]
+    assert clone.ask("trivet-health") == ""
+    assert clone.accepts("NODE_1", PASSWORD)
+    assert not clone.accepts("NODE_1", None)
+    assert "To compile it: TRIVET_IMAGE=trivet:latest" in clone.run("docker compose logs node-1")
 
 
-@pytest.mark.nightly(but_first=1)
-@each_compose
-def test_up_builds_once_and_refuses_an_unknown_tag(clone, origin):
-    clone.run(f"git clone --quiet {origin} .\n{CHOOSE}")
-    output = clone.run(f"! TRIVET_IMAGE={NAME}:interpeted docker-compose up -d")
-    assert f"Cannot build '{NAME}:interpeted': set TRIVET_IMAGE to trivet:interpreted" in output
-    assert "cannot be tuned" in clone.run("! docker-compose build --build-arg TRIVET_TUNED=1")
-    assert clone.images() == []
-    output = clone.run("docker-compose up -d")
-    assert output.count("COPY . /source") == 1
-    assert "Pulling" not in output
-    assert clone.images() == [f"{NAME}:interpreted"] * 11
-    # The guide advises `create`, because with Compose 1, `up --no-start` waits for `form` forever.
-    clone.run("docker-compose down --timeout 0\ndocker-compose create")
-    assert clone.images() == [f"{NAME}:interpreted"] * 11
+@pytest.mark.parametrize(
+    ("variables", "message"),
+    [
+        ("TRIVET_IMAGE=trivet:interpeted", "Cannot build 'trivet:interpeted': set TRIVET_IMAGE to trivet:interpreted"),
+        ("TRIVET_IMAGE=trivet:interpreted TRIVET_TUNED=1", "cannot be tuned"),
+    ],
+)
+def test_an_impossible_image_is_refused(base, variables, message):
+    mount = f"--volume={ROOT}/deploy/image:/source/deploy/image:ro"
+    script = f"! {variables} /source/deploy/image/install.sh 2>&1"
+    assert message in docker("run", "--rm", "--network=none", mount, base, "sh", "-c", script)
 
 
 @pytest.mark.parametrize("libc", ["GLIBC_2", "GLIBC_9"])

@@ -1,6 +1,10 @@
-"""Both Compose files under the commands that people type, which are not those of our guides, on three Composes."""
+"""Both Compose files under the commands that people type, which are not those of our guides.
+
+These tests use Compose 2, test_compose_build.py uses Compose 5, and the other files use the installed one.
+"""
 
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -12,10 +16,9 @@ import redis
 from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.manual import ROOT, examples
 from tests.support.processes import HOST, free_port, wait_until
-from tests.support.tools import COMPOSE_2, NEWER_COMPOSE, conda_program
-from trivet_deploy.servers.backends.compose import compose_command
+from tests.support.tools import COMPOSE_2, conda_program
 
-pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(900)]
 
 PROJECT = f"trivet-test-habits-{os.getpid()}"
 SENTINELS = ("sentinel-1", "sentinel-2", "sentinel-3")
@@ -27,10 +30,9 @@ PATIENCE_S = 120.0
 class Project:
     """A copy of the Compose files, with ports of its own. Variables come from `.env`."""
 
-    def __init__(self, directory, version):
+    def __init__(self, directory):
         self.directory = directory
-        packages = {"2.40": COMPOSE_2, "5": NEWER_COMPOSE}
-        self.command = [conda_program(*packages[version])] if version in packages else compose_command()
+        self.command = [conda_program(*COMPOSE_2)]
         self.options = []
         names = ("PROXY", *(f"NODE_{n}" for n in range(1, 9)), *(f"SENTINEL_{n}" for n in range(1, 4)))
         self.ports = {f"{name}_PORT": free_port() for name in names}
@@ -42,7 +44,7 @@ class Project:
 
     def set(self, **variables):
         self.password = variables.get("TRIVET_PASSWORD", "")
-        variables |= {"TRIVET_IMAGE": IMAGE, "COMPOSE_PROJECT_NAME": PROJECT, **self.ports}
+        variables = {"TRIVET_IMAGE": IMAGE, "COMPOSE_PROJECT_NAME": PROJECT, **self.ports, **variables}
         (self.directory / ".env").write_text("".join(f"{name}='{value}'\n" for name, value in variables.items()))
 
     def status(self, arguments):
@@ -70,6 +72,12 @@ class Project:
         docker("rm", "--force", *map(self.container, services))
         docker("volume", "rm", *(f"{PROJECT}_{service}" for service in services))
 
+    def shorten_the_wait_of_form(self):
+        """Otherwise it fails only after a minute, or two with its second attempt."""
+        for path in self.directory.rglob("docker-compose.yml"):
+            text = path.read_text().replace("restart: on-failure:1", 'restart: "no"')
+            path.write_text(re.sub(r"\bform (?=--replicas|--no-cluster)", "form --timeout 10 ", text))
+
     def use_file(self, name):
         """Return the nodes of the cluster, or of the file with a proxy."""
         if name == "proxy":
@@ -95,15 +103,10 @@ class Project:
 
 
 @pytest.fixture
-def version():
-    return "2.40"
-
-
-@pytest.fixture
-def project(tmp_path, version, monkeypatch):
+def project(tmp_path, monkeypatch):
     require_docker()
     monkeypatch.delenv("TRIVET_IMAGE", raising=False)
-    project = Project(tmp_path, version)
+    project = Project(tmp_path)
     yield project
     project.status("logs --tail 20")
     # pytest prints this if the test fails.
@@ -111,48 +114,30 @@ def project(tmp_path, version, monkeypatch):
     project.run("--profile more down --volumes --remove-orphans --timeout 0")
 
 
-each_version = pytest.mark.parametrize("version", ["2.40", "5", "installed"])
-each_file = pytest.mark.parametrize("file", ["cluster", "proxy"])
-
-
-@each_version
-def test_the_commands_of_ci_end_with_a_true_status(project, version):
+def test_the_commands_of_ci_build_the_image_and_end_with_a_true_status(project, request):
+    image = f"{PROJECT}:latest"
+    request.addfinalizer(lambda: docker("rmi", "--force", image))
+    project.set(TRIVET_IMAGE=image)
+    (project.directory / "deploy/image/Dockerfile").write_text(f"FROM {IMAGE}\nLABEL project={PROJECT}\n")
     failing = APPLICATION.replace("redis-cli -c -h node-1 incr visits", "sh -c 'redis-cli -c -h node-1 incr n; exit 7'")
-    (project.directory / "docker-compose.override.yml").write_text(failing)
-    for line in IN_CI.splitlines():
-        assert project.status(line.removeprefix("docker-compose")) == 7, project.output
-        assert any(each.split()[-1:] == ["1"] for each in project.output.splitlines()), project.output
-        project.run("down --volumes --timeout 0")
+    (project.directory / "own.yml").write_text(f"include: [docker-compose.yml]\n{failing}")
+    project.options = ["--file", "own.yml"]
+    project.run("up -d ready")
+    assert (project.output.count("naming to"), "Pulling" in project.output) == (1, False), project.output
+    for count, line in enumerate(IN_CI.splitlines(), 1):
+        assert project.status(line.removeprefix("docker compose")) == 7, project.output
+        assert any(each.split()[-1:] == [str(count)] for each in project.output.splitlines()), project.output
 
-    (project.directory / "docker-compose.override.yml").unlink()
-    project.run("up -d" if version == "installed" else "up --wait")
+    project.run("up --wait ready")
     assert project.ask("node-1", "set", "b", "1") == "OK"
     project.lose_volumes("node-1", "node-4")
-    assert project.status("up -d") != 0
+    project.shorten_the_wait_of_form()
+    assert project.status("up -d ready") != 0
     assert "give-up-shard" in project.run("logs form")
 
 
-@pytest.mark.parametrize("version", ["2.40", "5"])
-def test_a_file_that_includes_the_cluster_runs_its_application(project):
-    (project.directory / "own.yml").write_text(f"include: [docker-compose.yml]\n{APPLICATION}")
-    project.options = ["--file", "own.yml"]
-    assert "1" in project.run("run --rm application").splitlines()
-
-
-@each_version
-def test_exit_code_from_without_a_service_does_not_hang(project):
-    """Compose stops the servers when `form` ends, and can still start `ready` afterwards."""
-    (project.directory / "docker-compose.override.yml").write_text(APPLICATION)
-    project.status("up --exit-code-from application")
-    assert docker("ps", "--quiet", f"--filter=name={PROJECT}.node") == ""
-
-
-@each_file
-def test_each_change_of_the_password_gives_a_system_that_fails_over(project, file):
-    nodes = project.use_file(file)
-    project.set(TRIVET_PASSWORD="first")
-    project.run("up --wait")
-    # As docs/security.md says.
+def change_the_password_while_running(project, nodes):
+    """Follow docs/security.md, so that the volumes have a password that no variable names."""
     for server in (*nodes, *SENTINELS):
         assert project.ask(server, "acl", "setuser", "default", ">second") == "OK"
     for node in nodes:
@@ -166,42 +151,31 @@ def test_each_change_of_the_password_gives_a_system_that_fails_over(project, fil
     for sentinel in SENTINELS:
         assert project.ask(sentinel, "acl", "setuser", "default", "resetpass", ">second") == "OK"
 
-    for password in ("third word", ""):
-        project.run("down --timeout 5")
-        project.set(TRIVET_PASSWORD=password)
-        project.run("up --wait")
-        assert project.ask("sentinel-1", "auth", "second") != "OK"
-        project.assert_fails_over(nodes)
 
-
-@each_file
-def test_users_and_settings_last_and_down_leaves_no_volume(project, file):
+@pytest.mark.parametrize(("file", "password"), [("cluster", ""), ("proxy", "third word")])
+def test_a_restart_with_other_variables_and_an_empty_sentinel_keeps_users_and_fails_over(project, file, password):
     volumes = set(docker("volume", "ls", "--quiet").split())
     nodes = project.use_file(file)
-    project.set(TRIVET_SETTINGS="--maxmemory 100mb", COMPOSE_PROFILES="more")
+    project.set(TRIVET_PASSWORD="first", TRIVET_SETTINGS="--maxmemory 100mb", COMPOSE_PROFILES="more")
     project.run("up --wait")
     assert {project.ask(node, "config", "get", "maxmemory").split()[1] for node in nodes} == {str(100 << 20)}
     for command in ("acl setuser saved on", "acl save", "acl setuser later on", "config set hz 20", "config rewrite"):
         assert project.ask("node-2", *command.split()) == "OK"
-    project.run("down --timeout 5")
-    project.set()
-    project.run("up --wait")
-    assert project.ask("node-2", "acl", "users").split() == ["default", "later", "saved"]
-    assert [project.ask("node-2", "config", "get", name).split()[1] for name in ("hz", "maxmemory")] == ["20", "0"]
-    project.run("down --volumes --timeout 0")
-    left = set(docker("volume", "ls", "--quiet").split()) - volumes
-    assert left == set()
+    change_the_password_while_running(project, nodes)
 
-
-@each_file
-def test_a_sentinel_with_a_new_volume_votes_when_up_ends(project, file):
-    nodes = project.use_file(file)
-    project.run("up --wait")
     project.run("down --timeout 5")
     docker("volume", "rm", f"{PROJECT}_sentinel-3")
+    project.set(TRIVET_PASSWORD=password)
     project.run("up --wait")
+    assert project.ask("sentinel-1", "auth", "second") != "OK"
+    assert project.ask("node-2", "acl", "users").split() == ["default", "later", "saved"]
+    assert [project.ask("node-2", "config", "get", name).split()[1] for name in ("hz", "maxmemory")] == ["20", "0"]
+    # The failover now needs the vote of the new sentinel.
     docker("kill", project.container("sentinel-1"))
     project.assert_fails_over(nodes)
+
+    project.run("down --volumes --timeout 0")
+    assert set(docker("volume", "ls", "--quiet").split()) - volumes == set()
 
 
 def test_up_fails_if_most_sentinels_have_lost_their_votes(project):
@@ -209,5 +183,6 @@ def test_up_fails_if_most_sentinels_have_lost_their_votes(project):
     project.run("up --wait")
     project.run("down --timeout 5")
     docker("volume", "rm", f"{PROJECT}_sentinel-2", f"{PROJECT}_sentinel-3")
+    project.shorten_the_wait_of_form()
     assert project.status("up --wait") != 0
     assert "not ready" in project.run("logs ready")

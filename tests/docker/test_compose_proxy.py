@@ -1,4 +1,4 @@
-"""deploy/proxy/docker-compose.yml: one connection to its proxy counts exactly, through two failovers."""
+"""deploy/proxy/docker-compose.yml: an undo, failovers and a drill through its proxy. The tests share the servers."""
 
 import os
 import subprocess
@@ -12,7 +12,7 @@ from redis.retry import Retry
 
 from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.manual import ROOT, examples
-from tests.support.processes import HOST, wait_until
+from tests.support.processes import HOST, TRIVET, wait_until
 from tests.support.undo import compose_commands, with_last_entry
 from trivet_deploy.network import free_port
 from trivet_deploy.servers.backends.compose import compose_command
@@ -29,7 +29,7 @@ def port() -> int:
     return free_port()
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def compose(port: int) -> Iterator[Callable[..., str]]:
     require_docker()
     command = [*compose_command(), "--file", FILE, "--project-name", f"trivet-test-proxy-{os.getpid()}"]
@@ -64,7 +64,7 @@ def primary_of(client: redis.Redis) -> str:
 
 
 def test_a_flush_is_undone_through_the_proxy(compose, port):
-    find, undo = (line.removeprefix("docker-compose").replace("node-1:", "proxy:") for line in compose_commands())
+    find, undo = (line.removeprefix("docker compose").replace("node-1:", "proxy:") for line in compose_commands())
     with redis.Redis(HOST, port, password=PASSWORD, socket_timeout=PATIENCE_S) as client:
         wait_until(lambda: has_two_copies(client), PATIENCE_S, "both nodes have all writes")
         client.mset({"a": "before", "b": "before"})
@@ -76,7 +76,7 @@ def test_a_flush_is_undone_through_the_proxy(compose, port):
 
 def test_one_connection_counts_exactly_through_failovers(compose, port):
     (shown,) = examples("docs/containers.md", "sh", "One address for an application")
-    assert shown.split() == ["docker-compose", "-f", FILE, "up", "-d"]
+    assert shown.split() == ["docker", "compose", "-f", FILE, "up", "-d"]
     options = {"password": PASSWORD, "socket_timeout": PATIENCE_S, "retry": Retry(NoBackoff(), 0)}
     with redis.Redis(HOST, port, decode_responses=True, **options) as client:
         count = 0
@@ -93,3 +93,18 @@ def test_one_connection_counts_exactly_through_failovers(compose, port):
             count += 2
     proxy = compose("ps", "--quiet", "proxy")
     assert docker("exec", proxy, "trivet-health") == ""
+
+
+def test_a_drill_breaks_servers_that_publish_only_their_proxy(compose, port):
+    def drill(option):
+        command = [*TRIVET, "drill", "--on", f"{HOST}:{port}", "--sync", "kill-primary", option]
+        variables = os.environ | {"REDISCLI_AUTH": PASSWORD}
+        return subprocess.run(command, env=variables, capture_output=True, text=True, timeout=300, check=False)
+
+    wait_until(lambda: "The plan" in drill("--dry-run").stdout, PATIENCE_S, "the servers are healthy")
+    with redis.Redis(HOST, port, password=PASSWORD, socket_timeout=PATIENCE_S) as client:
+        keys = set(client.keys())
+        done = drill("--yes")
+        assert done.returncode == 0, done.stdout + done.stderr
+        assert "the drill's keys are removed" in " ".join(done.stdout.split())
+        assert set(client.keys()) == keys

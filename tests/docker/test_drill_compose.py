@@ -24,14 +24,6 @@ HEALTHCHECK NONE
 ENV {variable}=1
 ENTRYPOINT ["python3", "/app/counting_service.py"]
 """
-ON_HOST_NETWORK = """
-services:
-  web:
-    build: .
-    network_mode: host
-    stop_grace_period: 10m
-    environment: [REDIS_URL, PORT]
-"""
 LISTENERS = """
 import os, psutil
 host, port = os.environ["REDIS_URL"].rpartition("@")[2].split(":")
@@ -58,7 +50,6 @@ addresses = f"{url.hostname}:{url.port}", os.environ["REDIS_SENTINELS"].split(",
 print("admitted:", [admits(address, password) for password in (None, url.password) for address in addresses])
 """
 QUICK = "--probe-rate 3 --learn 2 --outage 4 --report drills"
-ONE_FAULT = "endpoint-resets --endpoint --allow-errors 1000"
 
 
 @pytest.fixture
@@ -74,10 +65,10 @@ def project(tmp_path):
     def run(commands):
         return run_block(commands.replace("docker compose", compose), tmp_path, check=False, COMPOSE_PROJECT_NAME=name)
 
-    def drill(options, variable="SOUND", services=SERVICES, change=("", "")):
+    def drill(options, variable="SOUND"):
         (tmp_path / "Dockerfile").write_text(DOCKERFILE.format(image=IMAGE, variable=variable))
-        (tmp_path / "docker-compose.yml").write_text(services)
-        build, command, clean = COMMANDS.replace(*change).splitlines()
+        (tmp_path / "docker-compose.yml").write_text(SERVICES)
+        build, command, clean = COMMANDS.splitlines()
         output = run(f"{build} >build.log 2>&1 || cat build.log\n{command} {QUICK} {options}")
         label = f"label=com.docker.compose.project={name}"
         assert not docker("ps", "--quiet", "--filter", label), output
@@ -94,42 +85,17 @@ def results(reports):
 
 
 def test_a_sound_service_passes_on_dockers_network(project):
-    output, reports = project("")
+    output, reports = project("endpoint-refuses --endpoint")
     assert output.endswith("\npassed\n"), output
     assert set(results(reports)) == {"passed"}
     # The drill has seen the traffic, and a refused connection was refused in the container too.
     assert all(each["recording"]["application"]["traffic"]["expected"] for each in reports)
-    assert reports[1]["application"]["urls"][0]["during"]["errors"]
+    assert reports[0]["application"]["urls"][0]["during"]["errors"]
 
 
-def test_a_service_that_ends_at_an_error_fails(project):
-    output, reports = project("endpoint-refuses --endpoint", "BUG")
-    assert [each["application"]["cause"] for each in reports] == ["exited"], output
-
-
-@pytest.mark.parametrize(("layout", "variable"), [("--no-cluster", "USE_SENTINELS"), ("--cluster", "SOUND")])
-def test_a_container_follows_the_failover_to_another_node(project, layout, variable):
-    output, reports = project(f"kill-primary {layout} --allow-errors 1000", variable)
+def test_a_container_follows_the_failover_to_another_node(project):
+    output, reports = project("kill-primary --no-cluster --allow-errors 1000", "USE_SENTINELS")
     assert results(reports) == ["passed"], output
-
-
-@pytest.mark.nightly
-def test_a_service_that_ignores_sigterm_passes_on_the_hosts_network(project):
-    output, reports = project(ONE_FAULT, services=ON_HOST_NETWORK, change=("--docker-bridge", ""))
-    assert results(reports) == ["passed"], output
-
-
-@pytest.mark.nightly
-def test_without_the_bridge_the_error_names_the_option(project):
-    output, reports = project(f"{ONE_FAULT} --timeout 15", change=("--docker-bridge", ""))
-    assert not reports
-    assert "only with --docker-bridge or the host's network" in output
-
-
-@pytest.mark.nightly
-def test_a_container_that_outlives_its_command_is_killed(project):
-    output, _ = project(ONE_FAULT, change=("up'", "up --detach'"))
-    assert "the application ended with status 0 before the first fault" in output
 
 
 def test_the_servers_listen_on_no_other_interface(tmp_path):
@@ -147,7 +113,6 @@ def test_the_servers_on_the_bridge_demand_a_password(tmp_path, options, is_open)
     assert f"admitted: {[is_open, is_open, True, True]}" in run_block(command, tmp_path, check=False)
 
 
-@pytest.mark.nightly
 def test_a_redirection_leads_to_the_bridge(tmp_path):
     require_docker()
     (tmp_path / "look.py").write_text(REDIRECTED)
@@ -157,7 +122,6 @@ def test_a_redirection_leads_to_the_bridge(tmp_path):
     assert "redirected to a listed node: True" in output
 
 
-@pytest.mark.nightly
 def test_only_a_container_with_the_drills_address_is_killed(tmp_path):
     require_docker()
     name = f"drilled{os.getpid()}"

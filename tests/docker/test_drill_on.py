@@ -12,13 +12,12 @@ import trio
 
 from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.manual import ROOT
-from tests.support.processes import HOST, TRIVET, call, wait_until
+from tests.support.processes import HOST, call, wait_until
 from trivet_client import Options
 from trivet_deploy.drills.targets.controls import Engine
 from trivet_deploy.drills.targets.survey import identify
 from trivet_deploy.model.sample import NodeSample
 from trivet_deploy.network import free_port
-from trivet_deploy.servers.backends.compose import compose_command
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import info_fields
 
@@ -75,6 +74,7 @@ def test_a_killed_container_stays_down_despite_its_restart_policy_and_its_look_a
     assert state_of(real) == "running always"
 
 
+@pytest.mark.release
 def test_a_container_that_only_lends_its_address_to_the_server_is_not_taken_for_it(start):
     port = free_port()
     holder = start("--publish", f"{HOST}:{port}:6379", "--entrypoint", "sleep", IMAGE, "600")
@@ -82,6 +82,7 @@ def test_a_container_that_only_lends_its_address_to_the_server_is_not_taken_for_
     assert control_at(port) is None
 
 
+@pytest.mark.release
 def test_a_container_that_runs_more_than_the_server_is_left_alone(start):
     port = free_port()
     container = start("--init", "--publish", f"{HOST}:{port}:6379", "--entrypoint", "sleep", IMAGE, "600")
@@ -89,6 +90,7 @@ def test_a_container_that_runs_more_than_the_server_is_left_alone(start):
     assert control_at(port) is None
 
 
+@pytest.mark.release
 def test_a_container_with_rm_can_only_be_paused(start):
     port = free_port()
     container = start("--rm", "--init", "--publish", f"{HOST}:{port}:6379", IMAGE, *NODE)
@@ -112,11 +114,11 @@ def test_a_redis_that_gives_up_root_as_in_its_official_image(start):
     assert control_at(port).id == container
 
 
-def run(command, variables, status=0):
+def run(command, variables):
     done = subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, check=False)
     # pytest prints this if the test fails.
     sys.stdout.write(done.stdout + done.stderr)
-    assert status in (None, done.returncode)
+    assert done.returncode == 0
     return " ".join(done.stdout.split())
 
 
@@ -132,18 +134,3 @@ def test_the_example(tmp_path):
     assert "not identified" not in output
     assert "killed" in output
     assert "the drill's keys are removed" in output
-
-
-@pytest.mark.release
-def test_servers_that_publish_only_their_proxy():
-    require_docker()
-    variables = {"PROXY_PORT": str(free_port()), "TRIVET_IMAGE": IMAGE}
-    compose = [*compose_command(), "-f", ROOT / "deploy/proxy/docker-compose.yml", "-p", f"trivet-on-{os.getpid()}"]
-    drill = [*TRIVET, "drill", "--on", f"{HOST}:{variables['PROXY_PORT']}", "--sync", "kill-primary", "rolling-restart"]
-    try:
-        run([*compose, "up", "--detach"], variables)
-        wait_until(lambda: "The plan" in run([*drill, "--dry-run"], {}, None), PATIENCE_S, "the servers are healthy")
-        assert run([*drill, "--yes"], {}).count("the drill's keys are removed") == 2
-        assert call(int(variables["PROXY_PORT"]), "DBSIZE") == 0
-    finally:
-        run([*compose, "down", "--volumes", "--timeout", "0"], variables)

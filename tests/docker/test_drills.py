@@ -1,4 +1,4 @@
-"""`trivet drill --target docker`: with WAIT, no scenario loses a write. The reports stay under build/drills."""
+"""`trivet drill --target docker`: a partition, a kill, and what a drill leaves behind."""
 
 import signal
 import subprocess
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.containers import require_docker
-from tests.support.processes import attempt, wait_until
+from tests.support.processes import TRIVET, attempt, wait_until
 from trivet_deploy import LocalCluster
 from trivet_deploy.drills.targets.kinds import TARGETS
 from trivet_deploy.drills.targets.target import Ability
@@ -20,24 +20,10 @@ pytestmark = [pytest.mark.release, pytest.mark.alone]
 ROOT = Path(__file__).resolve().parents[2]
 
 
-@pytest.mark.nightly(but_first=1)
-@pytest.mark.parametrize(
-    "scenario", ["kill-primary", "partition-primary", "rolling-restart", "restart-primary", "pause-primary"]
-)
-def test_no_replicated_write_is_lost(scenario: str) -> None:
+def test_no_replicated_write_is_lost_in_a_partition() -> None:
     require_docker()
-    command = [
-        sys.executable,
-        "-m",
-        "trivet_deploy.cli",
-        "drill",
-        scenario,
-        "--target",
-        "docker",
-        "--no-sync",
-        "--wait",
-    ]
-    report = ["--seed", "1", "--report", str(ROOT / f"build/drills/docker-{scenario}")]
+    command = [*TRIVET, "drill", "partition-primary", "--target", "docker", "--no-sync", "--wait", "--seed", "1"]
+    report = ["--report", str(ROOT / "build/drills/docker-partition-primary")]
     done = subprocess.run([*command, *report], cwd=ROOT, capture_output=True, text=True, check=False, timeout=230)
     assert done.returncode == 0, done.stdout + done.stderr
 

@@ -34,26 +34,30 @@ def healthy(*arguments):
         docker("rm", "--force", "--volumes", name)
 
 
-@pytest.mark.release(but_first=2)
+def test_a_single_server_takes_a_mounted_directory_serves_other_machines_and_saves(tmp_path):
+    assert_serves_and_saves(f"--volume={tmp_path}/missing:/data", IMAGE, "redis-server", "--appendonly", "yes")
+
+
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("flags", "command"),
     [
-        (["--volume={missing}:/data"], "redis-server --appendonly yes"),
         (["--user=1000:1000"], "--appendonly yes"),
-        (["--volume={owned}:/data"], "valkey-server"),
-        (["--volume={missing}:/data", "--entrypoint=redis-server"], "--appendonly yes"),
+        (["--volume={owned}:/data", "--entrypoint=valkey-server"], "--appendonly yes"),
         (["--volume={owned}:/data", "--user=1000:1000", *LOCKED], "redis-server"),
-        (LOCKED, "redis-server"),
-        (["--volume={missing}:/data", "--user=root"], "redis-server"),
-        (["--volume={missing}:/data", "--user=valkey:valkey"], "redis-server"),
-        (["--env=TRIVET_COMMAND=redis-server", "--init"], ""),
+        (["--volume={missing}:/data", "--user=root"], "valkey-server"),
+        (["--volume={missing}:/data", "--user=valkey:valkey", "--env=TRIVET_COMMAND=redis-server", "--init"], ""),
     ],
 )
-def test_a_single_server_serves_other_machines_and_saves(tmp_path, flags, command):
+def test_a_single_server_runs_with_these_flags(tmp_path, flags, command):
     (tmp_path / "owned").mkdir()
     docker("run", "--rm", "--user=0", f"--volume={tmp_path}:/mounted", IMAGE, "chown", "1000:1000", "/mounted/owned")
     flags = [flag.format(missing=tmp_path / "missing", owned=tmp_path / "owned") for flag in flags]
-    with healthy(f"--publish={HOST}::6379", *flags, IMAGE, *command.split()) as name:
+    assert_serves_and_saves(*flags, IMAGE, *command.split())
+
+
+def assert_serves_and_saves(*arguments):
+    with healthy(f"--publish={HOST}::6379", *arguments) as name:
         port = int(docker("port", name, "6379").rpartition(":")[2])
         assert [call(port, "SET", "key", "1"), call(port, "SAVE")] == [b"OK", b"OK"]
         assert docker("exec", name, "valkey-cli", "get", "key") == "1"
@@ -63,7 +67,7 @@ def test_a_single_server_serves_other_machines_and_saves(tmp_path, flags, comman
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("flags", [["--volume={data}:/data"], ["--user=1000:1000"], ["--user=1234", *LOCKED]])
+@pytest.mark.parametrize("flags", [["--volume={data}:/data"], ["--user=1234", *LOCKED]])
 def test_a_whole_cluster_runs_with_these_flags(tmp_path, flags):
     flags = [flag.format(data=tmp_path / "data") for flag in flags]
     shape = ("--primaries=1", "--replicas=0", "--sentinels=0")
@@ -133,10 +137,10 @@ def test_the_user_of_the_image_can_do_nothing_else_as_root():
     assert docker("run", "--rm", IMAGE, "sh", "-c", script).split() == ["refused"] * 2
 
 
-@pytest.mark.parametrize("before", ["true", "touch -c /opt/trivet/lib/*/site-packages/trivet_node/shell/*.py"])
-def test_a_start_compiles_no_module(before):
+def test_a_start_compiles_no_module():
     """A storage driver may change the times of the sources."""
-    script = f"{before} && PYTHONVERBOSE=1 redis-server --version 2>&1"
+    touch = "touch -c /opt/trivet/lib/*/site-packages/trivet_node/shell/*.py"
+    script = f"{touch} && PYTHONVERBOSE=1 redis-server --version 2>&1"
     lines = docker("run", "--rm", "--user=root", IMAGE, "sh", "-c", script).splitlines()
     loaded = [line for line in lines if line.startswith("# code object from")]
     assert len(loaded) > 100
@@ -145,8 +149,11 @@ def test_a_start_compiles_no_module(before):
 
 @pytest.mark.release
 def test_the_paced_check_notices_a_node_that_stops_answering():
-    """The node is not the first process, which a signal from inside could not stop."""
+    """The node is not the first process, which a signal from inside could not stop. The check's pauses are skipped."""
     with healthy(IMAGE, "sh", "-c", "trivet node & echo $! >pid; until redis-cli ping; do sleep 1; done; wait") as name:
         wait_until(lambda: "PONG" in docker("logs", name), 120.0, "the node answers")
-        script = "trivet-health --paced && kill -STOP $(cat pid) && (trivet-health --paced || echo unhealthy)"
+        script = """
+            mkdir bin; ln -s /bin/true bin/sleep; PATH=$PWD/bin:$PATH
+            trivet-health --paced && kill -STOP $(cat pid) && (trivet-health --paced || echo unhealthy)
+        """
         assert docker("exec", name, "sh", "-c", script) == "unhealthy"

@@ -69,7 +69,6 @@ def test_clients_in_other_containers_follow_redirections(container: str, port: i
     assert docker("run", "--rm", "--entrypoint", "sh", IMAGE, "-c", script).split() == ["OK"] * 6
 
 
-@pytest.mark.release
 def test_a_primary_in_the_container_can_be_killed(container: str, port: int) -> None:
     """The key `b` is on the first node, which the health check asks first."""
     commands = with_ports(WRITE_AND_KILL, {7000: port}).replace("exec trivet", f"exec {container}")

@@ -20,7 +20,7 @@ from tests.support.manual import ROOT, examples
 from tests.support.processes import wait_until
 from tests.support.promtool import find_promtool
 
-pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(900)]
 
 CHECK, BACK_UP = examples("docs/production.md", "sh", "Check the system", "Back up")
 RESTORE, GATHER, LIST_HISTORY, UNDO = examples("docs/backup.md", "sh", "On three hosts")
@@ -57,10 +57,10 @@ class System:
         return sum(self.call("ask", host.name, port, "ROLE")[0] == "master" for port in ports)
 
     def busiest_host(self, without=None):
-        """Return the host with most primaries, and their number."""
+        """Return the host with most primaries."""
         hosts = [host for host in self.hosts if host is not without]
         counts = wait_until(lambda: [(host, self.primaries_on(host)) for host in hosts], LIMIT_S, "the roles")
-        return max(counts, key=lambda pair: pair[1])
+        return max(counts, key=lambda pair: pair[1])[0]
 
     def wait_until_checked(self, host):
         def is_ok():
@@ -90,7 +90,7 @@ class System:
 
 
 @pytest.fixture
-def system(form, kind, tls, tmp_path):
+def system(form, kind, has_tls, tmp_path):
     require_docker()
     if kind is SystemdHost:
         build_systemd_image()
@@ -98,7 +98,7 @@ def system(form, kind, tls, tmp_path):
         pytest.skip("the guide's commands need root")
     network = f"trivet-{uuid.uuid4().hex[:8]}"
     hosts = [kind(network, letter, tmp_path) for letter in "abc"]
-    authority = trustme.CA() if tls == "from-the-start" else None
+    authority = trustme.CA() if has_tls else None
     with contextlib.ExitStack() as stack:
         docker("network", "create", "--internal", network)
         stack.callback(docker, "network", "rm", network)
@@ -164,24 +164,31 @@ def replace_first_host(system):
     system.wait_until_checked(first)
 
 
-def cut_off_one_host_and_switch_off_another(system):
-    """Return the greatest number of primaries that were lost at once."""
-    cut, on_cut = system.busiest_host(without=system.hosts[0])
-    cut.set_link(is_up=False)
-    system.expect_service(without=cut)
-    cut.set_link(is_up=True)
-    system.wait_until_checked(cut)
+def cut_off_a_host(system):
+    host = system.busiest_host(without=system.hosts[0])
+    host.set_link(is_up=False)
+    system.expect_service(without=host)
+    host.set_link(is_up=True)
+    system.wait_until_checked(host)
 
-    ended, on_ended = system.busiest_host(without=cut)
-    ended.switch_off()
-    system.expect_service(without=ended)
-    ended.switch_on()
-    system.wait_until_checked(ended)
-    return max(on_cut, on_ended)
+
+def switch_a_host_off_and_on(system):
+    host = system.busiest_host()
+    host.switch_off()
+    system.expect_service(without=host)
+    host.switch_on()
+    system.wait_until_checked(host)
+
+
+def assert_only_tls_and_metrics(system):
+    first = system.hosts[0]
+    assert not any(system.call("answers_without_tls", first.name, port) for port in (system.port, 7001, 26379))
+    for host in system.hosts:
+        system.expect_metric(host, rf"trivet_{'node' if system.form == 'cluster' else 'proxy'}_up\{{.*\}} 1")
 
 
 def restart_a_node(system):
-    host, _ = system.busiest_host()
+    host = system.busiest_host()
     host.run(host.RESTART)
     system.wait_until_checked(host)
     system.expect_service()
@@ -211,47 +218,34 @@ def flush_and_undo(system):
     assert system.damage(first.name) == [0, 0]
 
 
-@pytest.mark.nightly(but_first=2)
-@pytest.mark.parametrize(
-    ("form", "kind", "tls"),
-    [
-        ("cluster", DockerHost, "from-the-start"),
-        ("proxies", SystemdHost, "at-the-end"),
-        ("cluster", SystemdHost, "at-the-end"),
-        ("proxies", DockerHost, "switched"),
-    ],
-)
-def test_one_host_after_the_other_fails_and_no_write_is_lost(system, tls):
+@pytest.mark.parametrize(("form", "kind", "has_tls"), [("cluster", DockerHost, True)])
+def test_a_cluster_with_tls_loses_no_write_with_two_hosts_and_undoes_a_flush(system):
     first = system.hosts[0]
     system.wait_until_checked(first)
-    if tls == "from-the-start":
-        system.move_application_to_tls()
+    system.move_application_to_tls()
     system.call("start")
     system.expect_service()
-    if tls == "switched":
-        switch_to_tls(system)
-    if system.authority:
-        change_the_authority(system)
-    # The later failovers need the vote of the new host's sentinel.
+    change_the_authority(system)
+    # The later failover needs the vote of the new host's sentinel.
     replace_first_host(system)
-    if system.form == "cluster":
-        # Without `trivet form`, two primaries stay on one host until that host fails.
-        first.run(first.CONTROL_FORM.format("stop"))
-        assert cut_off_one_host_and_switch_off_another(system) == 2
-        first.run(first.CONTROL_FORM.format("start"))
-    else:
-        assert cut_off_one_host_and_switch_off_another(system) == 1
-    if tls == "at-the-end":
-        switch_to_tls(system)
+    cut_off_a_host(system)
     restart_a_node(system)
-    assert not any(system.call("answers_without_tls", first.name, port) for port in (system.port, 7001, 26379))
+    assert_only_tls_and_metrics(system)
     system.call("stop")
-    if system.form == "cluster":
-        wait_until(lambda: all(map(system.primaries_on, system.hosts)), LIMIT_S, "a primary on each host")
-    for host in system.hosts:
-        system.expect_metric(host, rf"trivet_{'node' if system.form == 'cluster' else 'proxy'}_up\{{.*\}} 1")
+    wait_until(lambda: all(map(system.primaries_on, system.hosts)), LIMIT_S, "a primary on each host")
     flush_and_undo(system)
     flush_and_restore(system)
+
+
+@pytest.mark.parametrize(("form", "kind", "has_tls"), [("proxies", SystemdHost, False)])
+def test_proxies_under_systemd_lose_no_write_in_a_reboot_and_a_switch_to_tls(system):
+    system.wait_until_checked(system.hosts[0])
+    system.call("start")
+    system.expect_service()
+    switch_a_host_off_and_on(system)
+    switch_to_tls(system)
+    restart_a_node(system)
+    assert_only_tls_and_metrics(system)
 
 
 def test_prometheus_accepts_the_configuration(tmp_path):

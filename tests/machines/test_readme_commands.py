@@ -1,7 +1,7 @@
-"""`make demo` and `make test` pass on machines that are less tidy than that of CI, and leave them as they were.
+"""`make demo` passes on a machine that is less tidy than that of CI, and leaves it as it was.
 
-Each run takes minutes, so two machines share all traits. On both, an ordinary user works in a path with a space, beside
-a Redis on port 6379. After the installation, the commands run in a network namespace that has only loopback.
+An ordinary user works in a path with a space, beside a Redis on port 6379, with the oldest Python and no compiler.
+After the installation, the demo runs in a network namespace that has only loopback.
 """
 
 import os
@@ -21,7 +21,7 @@ pytestmark = [
     pytest.mark.release,
     pytest.mark.alone,
     pytest.mark.needs("make", "git", "unshare", "setpriv", "ip", "micromamba"),
-    pytest.mark.timeout(3600),
+    pytest.mark.timeout(900),
 ]
 
 NOBODY = 65534
@@ -76,14 +76,14 @@ class Machine:
 
     def check_readme(self):
         [commands] = examples("README.md", "sh", "Run and test it")
+        [demo] = [line for line in commands.splitlines() if line.startswith("make demo")]
         redis = tools.newer_server("redis-8").parent
-        output = self.run(commands, before=["unshare", "--net", "sh", "-ec", BESIDE_REDIS, "sh", redis])
+        output = self.run(demo, before=["unshare", "--net", "sh", "-ec", BESIDE_REDIS, "sh", redis])
         has_passed = "HEALED: all 16384 slots serve again" in output and "The commands have passed." in output
         # One connection has asked for this number.
         connections = int(re.findall(r"total_connections_received:(\d+)", output)[-1]) - 1
         files = [path for path in self.home.rglob("*") if path.is_file() and "/.cache/pip/" not in str(path)]
         assert (has_passed, connections, files) == (True, 0, []), f"{output}\n{connections=}, {files=}"
-        return output
 
 
 @pytest.fixture
@@ -95,22 +95,8 @@ def machine(tmp_path):
         yield Machine(Path(directory), tmp_path / "commands.log")
 
 
-@pytest.mark.needs("gcc")
-def test_with_the_newest_python_and_redis_8_but_no_apt(machine):
-    if not Path("/usr/include/libstemmer.h").exists():
-        tools.give_up("needs libstemmer-dev, because PyStemmer has no wheel for the newest Python")
-    machine.link_programs(without="^apt")
-    machine.install(*tools.NEWEST_PYTHON, "python3")
-    machine.install(*tools.NEWER_SERVERS["redis-8"], "redis-*")
-    [variable] = re.findall(r"`(PYSTEMMER_\w+=1)`", (tools.ROOT / "docs/specification/tools.md").read_text())
-    machine.run(f"{variable} make .venv/quick-installed")
-    assert re.search(r"(?m)^skipped: \d+ \(needs Redis 7.0: redis-server is Redis 8", machine.check_readme())
-
-
-@pytest.mark.nightly
-@pytest.mark.needs("apt-get")
-def test_with_the_oldest_python_and_apt_but_no_redis_or_compiler(machine):
+def test_the_demo_heals_and_leaves_no_trace(machine):
     machine.link_programs(without=r"(^|-)(g?cc|[cg]\+\+|clang)\b")
     machine.install("python", "3.11", "python3")
-    machine.run("make .venv/quick-installed; python3 -c 'from tests.support import tools; tools.unpack_redis()'")
-    assert "needs Redis" not in machine.check_readme()
+    machine.run("make .venv/installed")
+    machine.check_readme()

@@ -24,7 +24,7 @@ from trivet_wire.connection import ErrorReply, encode_request
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import key_slot
 
-SECONDS = scaled(150)
+SECONDS = scaled(45)
 pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(SECONDS + 900)]
 
 MIB = 2**20

@@ -108,7 +108,6 @@ class DockerHost(Host):
     START = tuple(PREPARE_DOCKER + each for each in START_DOCKER)
     STOP = STOP_DOCKER
     RESTART = RESTART_DOCKER
-    CONTROL_FORM = 'docker {} "$HOST-form"'
 
     def _create(self, *options):
         for directory in ("usr/local/bin", "etc/cron.daily"):
@@ -121,17 +120,8 @@ class DockerHost(Host):
         path = f"PATH={self.root}/usr/local/bin:{os.environ['PATH']}"
         return ["env", path, "sh", "-ec", commands.replace("trivet:latest", IMAGE)]
 
-    def _containers(self, *options):
-        return docker("ps", "--all", "--format", "{{.Names}}", "--filter", f"name={self.name}-", *options).split()
-
-    def switch_off(self):
-        self.set_link(is_up=False)
-        docker("kill", *self._containers("--filter", "status=running"))
-
-    def switch_on(self):
-        self.set_link(is_up=True)
-        # After a boot, the engine does this for containers with `--restart`.
-        docker("start", *self._containers())
+    def _containers(self):
+        return docker("ps", "--all", "--format", "{{.Names}}", "--filter", f"name={self.name}-").split()
 
     def logs(self):
         return self._run("".join(f"echo {each}; docker logs {each} 2>&1\n" for each in self._containers()), check=False)
@@ -146,7 +136,6 @@ class SystemdHost(Host):
     START = START_SYSTEMD
     STOP = STOP_SYSTEMD
     RESTART = RESTART_SYSTEMD
-    CONTROL_FORM = "systemctl {} trivet-form"
 
     def _create(self, *options):
         options += ("--cgroupns", "private", "--cap-add", "SYS_ADMIN", "--security-opt", "apparmor=unconfined")

@@ -14,7 +14,6 @@ import pytest
 
 from tests.support import kubernetes_machines as machines
 from tests.support.containers import IMAGE, docker, require_docker
-from tests.support.kubernetes_machines import NEXT_IMAGE
 from tests.support.processes import wait_until
 from tests.support.tools import KUBERNETES_PACKAGES, ROOT, install_from_conda
 
@@ -87,10 +86,6 @@ class Kubernetes:
         for command in (("get", "pods", "--output=wide"), ("events", "--types=Warning"), logs):
             sys.stdout.write(self.attempt(*command).stdout)
 
-    def choose_address(self, pod: Any, address: str) -> None:
-        """The pod gets this address when its machine returns after it was switched off."""
-        Path(self._environment["HOME"], machines.ADDRESSES, pod["metadata"]["uid"]).write_text(address)
-
     @contextmanager
     def without(self, host: str, *, keeps_running: bool = False) -> Iterator[None]:
         """Switch a machine off for the block, or only cut it off. Either way, its peers hear nothing more."""
@@ -108,7 +103,7 @@ class Kubernetes:
 
 @contextmanager
 def running_kubernetes(folder: Path) -> Iterator[Kubernetes]:
-    """Provide three machines that have IMAGE as trivet:latest and as NEXT_IMAGE. Skips or fails if it cannot."""
+    """Provide three machines that have IMAGE as trivet:latest. Skips or fails if it cannot."""
     require_docker()
     if problem := kubernetes_problem():
         (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"Kubernetes cannot run: {problem}")
@@ -141,11 +136,11 @@ def _save_images(path: Path) -> None:
     sandbox = f'FROM {IMAGE}\nUSER 65535\nENTRYPOINT ["sleep"]\nCMD ["infinity"]\n'
     build = ["docker", "build", "--quiet", "--tag", machines.SANDBOX_IMAGE, "-"]
     subprocess.run(build, input=sandbox, text=True, capture_output=True, check=True, timeout=_TIMEOUT_S)
-    docker("tag", IMAGE, NEXT_IMAGE)
+    docker("tag", IMAGE, machines.SAVED_IMAGE)
     try:
-        docker("save", "--output", str(path), NEXT_IMAGE, machines.SANDBOX_IMAGE)
+        docker("save", "--output", str(path), machines.SAVED_IMAGE, machines.SANDBOX_IMAGE)
     finally:
-        docker("rmi", NEXT_IMAGE, machines.SANDBOX_IMAGE)
+        docker("rmi", machines.SAVED_IMAGE, machines.SANDBOX_IMAGE)
 
 
 def _is_ready(kubernetes: Kubernetes) -> bool:

@@ -10,7 +10,6 @@ removes everything when its standard input ends.
 
 import json
 import os
-import shlex
 import signal
 import subprocess
 import sys
@@ -20,13 +19,11 @@ from pathlib import Path
 # The name of each machine, and its zone.
 ZONES = {"host-a": "zone-1", "host-b": "zone-2", "host-c": "zone-3"}
 IMAGES = "images.tar"
-# The image under test has this second tag, for an update.
-NEXT_IMAGE = "trivet-test:next"
+# The tag of the image under test in that archive.
+SAVED_IMAGE = "trivet-test:saved"
 SANDBOX_IMAGE = "trivet-test-sandbox:1"
 CNI_PLUGINS = "/usr/lib/cni"
 KUBECONFIG = "kubeconfig"
-# A file here with the UID of a pod as its name has the address for the pod's next sandbox.
-ADDRESSES = "addresses"
 # Of the API server and of DNS. The machines have the following addresses.
 _ADDRESS = "10.77.0.1"
 _VOLUMES = 24
@@ -69,22 +66,6 @@ def isolate() -> None:
     run("ip", "-batch", "-", given="\n".join(links))
     # This setting belongs to the network namespace.
     Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
-
-
-def install_network_plugins() -> None:
-    """Wrap the plugin that assigns addresses, so that a test can choose them."""
-    Path(ADDRESSES).mkdir()
-    run("cp", "--recursive", "--symbolic-link", CNI_PLUGINS, "/run/plugins")
-    wrapper = Path("/run/plugins/chosen-address")
-    wrapper.write_text(
-        f"""#!/bin/sh
-        uid=${{CNI_ARGS#*K8S_POD_UID=}}
-        chosen={shlex.quote(os.path.abspath(ADDRESSES))}/${{uid%%;*}}
-        [ ! -f "$chosen" ] || CNI_ARGS="$CNI_ARGS;IP=$(cat "$chosen")"
-        exec {CNI_PLUGINS}/host-local
-        """
-    )
-    wrapper.chmod(0o755)
 
 
 def start_api_server() -> None:
@@ -156,7 +137,7 @@ def start_machine(name: str, number: int) -> subprocess.Popen[bytes]:
     folder = Path("/run", name)
     for part in ("lib", "log", "run", "cni"):
         (folder / part).mkdir(parents=True)
-    addresses = {"type": "chosen-address", "subnet": f"10.78.{number}.0/24", "routes": [{"dst": "0.0.0.0/0"}]}
+    addresses = {"type": "host-local", "subnet": f"10.78.{number}.0/24", "routes": [{"dst": "0.0.0.0/0"}]}
     plugins = [{"type": "ptp", "ipam": addresses}]
     write(folder / "cni/pods.conflist", {"cniVersion": "0.4.0", "name": "pods", "plugins": plugins})
     unused = [f"io.containerd.snapshotter.v1.{each}" for each in ("aufs", "btrfs", "devmapper", "zfs")]
@@ -168,7 +149,7 @@ def start_machine(name: str, number: int) -> subprocess.Popen[bytes]:
         restrict_oom_score_adj = true
         disable_cgroup = true
         disable_apparmor = true
-        cni = {{ bin_dir = "/run/plugins", conf_dir = {json.dumps(str(folder / "cni"))} }}
+        cni = {{ bin_dir = "{CNI_PLUGINS}", conf_dir = {json.dumps(str(folder / "cni"))} }}
         """
     )
     address = f"10.77.0.{number + 2}"
@@ -203,7 +184,7 @@ def start_machine(name: str, number: int) -> subprocess.Popen[bytes]:
         containerd --config {folder}/containerd.toml >{name}-containerd.log 2>&1 &
         until ctr version >/dev/null 2>&1; do kill -0 $!; sleep 0.2; done
         ctr --namespace k8s.io images import {IMAGES}
-        ctr --namespace k8s.io images tag docker.io/library/{NEXT_IMAGE} docker.io/library/trivet:latest
+        ctr --namespace k8s.io images tag docker.io/library/{SAVED_IMAGE} docker.io/library/trivet:latest
         exec kubelet --kubeconfig {KUBECONFIG} --config {folder}/kubelet.json --hostname-override {name} \\
             --node-ip {address} --node-labels topology.kubernetes.io/zone={ZONES[name]}
     """
@@ -243,7 +224,6 @@ def main(folder: str) -> None:
         sys.exit("this changes mounts and the network, so it runs only in namespaces of its own")
     os.chdir(folder)
     isolate()
-    install_network_plugins()
     start_api_server()
     kubelets = {name: start_machine(name, number) for number, name in enumerate(ZONES)}
     try:

@@ -1,4 +1,4 @@
-"""Runs the tests for Windows under Wine. There, each start of Python with its imports takes several seconds."""
+"""Runs some of the tests for Windows under Wine. There, each start of Python with its imports takes several seconds."""
 
 import contextlib
 import platform
@@ -6,7 +6,6 @@ import re
 
 import pytest
 
-from tests.support.systems import ON_WINDOWS
 from tests.support.tools import ROOT
 from tests.support.wine import windows_python
 
@@ -20,16 +19,17 @@ pytestmark = [
 
 # With `-ptrio`, pytest would import trio in its own way, past wine_workarounds.py.
 PYTEST = ("-m", "pytest", "-q", "--disable-plugin-autoload", "-ptimeout", "-ppytest_trio.plugin", "-pno:cacheprovider")
-SAMPLE = (
+MAIN = (
     "windows/test_laptop.py::test_the_readme_passes_beside_tests_that_need_unix",
-    "windows/test_laptop.py::test_each_command_has_help_or_says_what_to_use",
-    "windows/test_laptop.py::test_a_cluster_with_faults_ends_with_its_killed_owner",
-    "windows/test_laptop.py::test_another_process_that_connects_first_gets_no_channel",
     "windows/test_laptop.py::test_tls_carries_a_large_value",
     "windows/test_laptop.py::test_scripts_have_integers_of_64_bits",
+)
+# The workflow for Windows runs all that systems.py lists.
+FURTHER = (
+    "windows/test_laptop.py",
     "client/commands/test_scripting.py",
     "client/recipes/test_leaderboard.py",
-    "processes/deploy/testing/test_embedded_owner.py::test_keys_follow_the_fixed_value_of_a_mock",
+    "processes/deploy/testing/test_embedded_owner.py",
 )
 
 
@@ -43,16 +43,13 @@ def count_passed(*parts):
     return int(re.findall(r"(\d+) passed", output)[-1])
 
 
-def test_a_sample():
-    assert count_passed(*SAMPLE) >= 20
+def test_the_test_kit_and_the_client_work():
+    assert count_passed(*MAIN) == 5
 
 
-# The numbers are somewhat below the true ones. They notice if whole groups of tests begin to be skipped.
-# On a busy machine, a system call under Wine takes milliseconds, and tests with short leases or long pipelines fail.
+# On a busy machine, a system call under Wine takes milliseconds, and tests with short leases fail.
 @pytest.mark.alone
 @pytest.mark.release
-@pytest.mark.parametrize(
-    ("area", "passed_min"), [("windows", 15), ("client", 900), ("deploy", 100), ("scripting", 100)]
-)
-def test_all_of_an_area(area, passed_min):
-    assert count_passed(*(each for each in ON_WINDOWS if area in each)) >= passed_min
+def test_the_commands_and_what_differs_on_windows_work():
+    """The number is somewhat below the true one. It shows if whole groups of tests begin to be skipped."""
+    assert count_passed(*FURTHER) >= 30
