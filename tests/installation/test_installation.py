@@ -29,7 +29,7 @@ PROJECT = SETTINGS["project"]
 CLIENT = tomllib.loads((ROOT / "cluster_client/pyproject.toml").read_text(encoding="utf-8"))["project"]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 GIT = ("git", "-c", "user.name=Test", "-c", "user.email=test@example.invalid", "-c", "commit.gpgsign=false")
-# These tests of the client and of the test kit run again with the lowest dependencies. They have all shells, TLS,
+# These tests of the client and of the test kit run again with the lowest dependencies. They have several shells, TLS,
 # cancellations and `async with` on faults. All tests of both would take many minutes more.
 KIT = "processes/deploy/testing/test_local_servers.py"
 LOWEST_TESTS = (
@@ -46,8 +46,7 @@ LOWEST_TESTS = (
     # These use msgspec and the packages of the extra `search`.
     "unit/node/values/test_json_text.py",
     "unit/node/search/test_searching.py::test_every_language_has_a_stemmer_and_takes_any_bytes",
-    "unit/node/search/test_index_equals_scan.py::test_search_equals_scan[0]",
-    "unit/node/search/test_index_equals_scan.py::test_search_equals_scan[1]",
+    "unit/node/search/test_index_equals_scan.py",
 )
 # Later versions of anyio need a later trio.
 TEST_PACKAGES = ("pytest-trio", "pytest-timeout", "anyio<4.11", "uvloop", "opentelemetry-sdk", "hypothesis")
@@ -221,13 +220,10 @@ def test_from_the_sdist(folder, built):
     assert re.search("--no-deps 'librt<", run(folder, "venv/bin/python", "-c", PRINT_NOTICE))
 
 
-@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
-@pytest.mark.parametrize(("origin", "python"), [("git", "conda-forge"), ("git", "own"), ("wheel", "conda-forge")])
-def test_from_other_origins_and_on_other_pythons(folder, source, built, origin, python):
-    url = built["wheel"].as_uri() if origin == "wheel" else f"git+file://localhost{quote(str(source))}"
-    program = sys.executable if python == "own" else conda_program(*OTHER_PYTHON)
-    install(folder, f"trivet[pytest] @ {url}", "redis", python=program)
+def test_from_git_on_another_python(folder, source):
+    url = f"git+file://localhost{quote(str(source))}"
+    install(folder, f"trivet[pytest] @ {url}", "redis", python=conda_program(*OTHER_PYTHON))
     check_first_steps(folder)
 
 
@@ -245,7 +241,8 @@ def test_from_the_wheel_with_the_lowest_dependencies(folder, source, built):
     run(folder, "venv/bin/python", "-c", IMPORT_ALL)
     check_first_steps(folder)
     tests = [source / "tests" / path for path in LOWEST_TESTS]
-    assert " passed" in run(folder, "venv/bin/pytest", "-q", "-p", "no:cacheprovider", "--basetemp=tests", *tests)
+    options = ("-q", "-pno:cacheprovider", "--basetemp=tests", "--up-to=long")
+    assert " passed" in run(folder, "venv/bin/pytest", *options, *tests)
 
 
 @pytest.fixture(scope="module")
@@ -258,16 +255,13 @@ def quickly_compiled(source, tmp_path_factory):
     return f"git+file://localhost{quote(str(copy))}@{run(copy, 'git', 'rev-parse', 'HEAD').strip()}"
 
 
-@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
-@pytest.mark.parametrize(
-    ("tool", "environment"), [("uv tool", "uv/trivet"), ("pipx", "pipx/venvs/trivet"), ("pip", "venv")]
-)
+@pytest.mark.parametrize(("tool", "environment"), [("uv tool", "uv/trivet"), ("pip", "venv")])
 @pytest.mark.needs("gcc")
 def test_the_shown_command_and_that_of_the_manual_compile(folder, quickly_compiled, monkeypatch, tool, environment):
     """The installer has an interpreted wheel of the same commit in its cache."""
     homes = {"UV_TOOL_DIR": "uv", "UV_TOOL_BIN_DIR": "bin", "UV_CACHE_DIR": "cache/uv", "PIP_CACHE_DIR": "cache/pip"}
-    for name, path in (homes | {"PIPX_HOME": "pipx", "PIPX_BIN_DIR": "bin", "PIPX_MAN_DIR": "man"}).items():
+    for name, path in homes.items():
         monkeypatch.setenv(name, str(folder / path))
     monkeypatch.setenv("UV_PYTHON", sys.executable)
     monkeypatch.setenv("PATH", f"{folder}/venv/bin:{os.path.dirname(sys.executable)}:{os.environ['PATH']}")

@@ -16,9 +16,7 @@ TESTS = (
 )
 
 
-@pytest.mark.nightly(but_first=1)
-@pytest.mark.parametrize("markers", ["not nightly", "nightly"])
-def test_on_a_newer_python(tmp_path, markers):
+def test_on_a_newer_python(tmp_path):
     # The environment stays, so that the next run need not install it again.
     environment = ROOT / ".venv-other-python"
     python = environment / "bin/python"
@@ -26,7 +24,7 @@ def test_on_a_newer_python(tmp_path, markers):
     for command in (
         [conda_program(*OTHER_PYTHON), "-m", "venv", environment],
         [python, "-m", "pip", "install", "--quiet", "--no-compile", "--editable", ".[test]"],
-        [python, "-m", "pytest", "-q", "-pno:cacheprovider", f"--basetemp={tmp_path}/t", "-m", markers, *TESTS],
+        [python, "-m", "pytest", "-q", "-pno:cacheprovider", f"--basetemp={tmp_path}/t", "--up-to=long", *TESTS],
     ):
         done = subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr

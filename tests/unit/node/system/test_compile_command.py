@@ -1,4 +1,4 @@
-"""The command that compiles an installation. tests/installation runs it with pip, pipx and uv."""
+"""The command that compiles an installation. tests/installation runs it with pip and uv."""
 
 import shlex
 
