@@ -9,6 +9,7 @@ import random
 
 import pytest
 
+from tests.support.amount import scaled
 from tests.support.node import parse_replies
 from tests.support.replication import ReplicationNode
 from tests.support.tunnels import NO_RECEIPTS, Scene, encoded
@@ -123,13 +124,8 @@ def faults(seed, steps):
         yield at, rng.choice(["interrupt", "fail_over"]), rng.randrange(1, 300)
 
 
-def seeds(long, release):
-    return [pytest.param(seed, marks=[pytest.mark.release] * (seed >= long)) for seed in range(long + release)]
-
-
-@pytest.mark.nightly(but_every=17)
-@pytest.mark.parametrize("seed", seeds(4, 120))
 @pytest.mark.long
+@pytest.mark.parametrize("seed", range(scaled(4)))
 def test_within_the_limits_a_break_changes_nothing(seed):
     steps, seen, count = converse(seed)
     for fault in faults(seed, steps):
@@ -140,10 +136,9 @@ def test_within_the_limits_a_break_changes_nothing(seed):
         assert scene.node.run("GET n") == count, (fault, steps)
 
 
-@pytest.mark.nightly(but_every=9)
-@pytest.mark.parametrize("limit", ["backlog", "no receipts"])
-@pytest.mark.parametrize("seed", seeds(1, 40))
 @pytest.mark.long
+@pytest.mark.parametrize("limit", ["backlog", "no receipts"])
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_beyond_the_limits_the_first_difference_is_an_error(seed, limit):
     steps, seen, _ = converse(seed)
     if limit == "backlog":

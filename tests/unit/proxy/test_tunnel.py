@@ -31,8 +31,6 @@ def without_id(replies):
     return [reply | {b"id": 0} if isinstance(reply, dict) else reply for reply in replies]
 
 
-@pytest.mark.nightly(but_every=4)
-@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("step", [pytest.param(11, marks=pytest.mark.long), pytest.param(1, marks=pytest.mark.release)])
 @pytest.mark.parametrize("errors", [{}, NO_RECEIPTS], ids=["receipts", "none"])
 @pytest.mark.parametrize("work", WORK, ids=range(len(WORK)))

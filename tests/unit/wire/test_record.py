@@ -115,7 +115,6 @@ MISTAKES = {
 }
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("rule", MISTAKES)
 def test_each_rule_is_needed(rule: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(*MISTAKES[rule])

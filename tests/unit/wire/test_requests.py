@@ -40,7 +40,7 @@ def test_byte_by_byte_gives_the_same(stream: bytes) -> None:
     assert parse(stream, itertools.repeat(1)) == parse(stream)
 
 
-@pytest.mark.long(but_every=8)
+@pytest.mark.long
 @pytest.mark.parametrize("stream", CASES)
 def test_random_pieces_give_the_same(stream: bytes) -> None:
     for seed in range(20):

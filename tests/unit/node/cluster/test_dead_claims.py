@@ -200,7 +200,6 @@ def test_the_successor_takes_the_slots_of_a_move_that_it_has_missed_completely()
     assert shards.owners(SLOT) == {shards.replica.id}
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("is_unassigned", [False, True])
 @pytest.mark.parametrize("is_successor", [False, True])
 def test_a_slot_that_an_operator_has_left_without_an_owner_is_not_abandoned(is_successor, is_unassigned):

@@ -86,7 +86,6 @@ class Move:
         return self.target.run(request)
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("timely", [0, 1, 2])
 @pytest.mark.parametrize("fails_over", [False, True])
 @pytest.mark.parametrize("is_finished", [False, True])

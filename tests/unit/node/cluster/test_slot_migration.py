@@ -101,7 +101,7 @@ def steps_of_a_migration() -> int:
 STEPS = steps_of_a_migration()
 
 
-@pytest.mark.long(but_every=4)
+@pytest.mark.long
 @pytest.mark.parametrize("arrives", [False, True])
 @pytest.mark.parametrize("steps", range(STEPS))
 def test_a_lost_connection_leaves_one_owner_with_all_keys(bus: Bus, steps: int, arrives: bool) -> None:
@@ -118,7 +118,7 @@ def test_a_lost_connection_leaves_one_owner_with_all_keys(bus: Bus, steps: int, 
     assert not source.server.pauses.held_slots
 
 
-@pytest.mark.long(but_every=5)
+@pytest.mark.long
 @pytest.mark.parametrize("arrives", [False, True])
 @pytest.mark.parametrize("steps", range(STEPS))
 def test_a_target_that_ends_before_its_claim_leaves_the_keys_to_the_source(bus: Bus, steps: int, arrives: bool) -> None:
@@ -201,7 +201,7 @@ def test_a_replica_drops_the_moved_keys_when_it_is_promoted(bus: Bus, has_link: 
     assert replica.database.find(KEPT_KEY) == b"old"
 
 
-@pytest.mark.long(but_every=4)
+@pytest.mark.long
 @pytest.mark.parametrize("steps", range(STEPS))
 @pytest.mark.parametrize("step_ms", [-3_600_000, 3_600_000])
 def test_a_migration_succeeds_although_the_clock_is_set(bus: Bus, steps: int, step_ms: int) -> None:

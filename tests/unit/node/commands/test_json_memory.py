@@ -46,7 +46,7 @@ def traced(action):
         tracemalloc.stop()
 
 
-@pytest.mark.long(but_every=4)
+@pytest.mark.long
 @pytest.mark.parametrize("length", [2000, 20_000], ids=["text", "tree"])
 @pytest.mark.parametrize("last", "xé€😀", ids=["ascii", "latin", "euro", "emoji"])
 def test_a_document_is_counted_as_it_is_allocated(last, length):
@@ -90,8 +90,7 @@ def test_values_are_refused_only_if_they_need_more_than_maxmemory(line, parts):
     assert not isinstance(call(900_000), str)
 
 
-@pytest.mark.release(but_every=5)
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize(
     "line", ["SET k $ V", "MSET k $ V", "MERGE k $ V", "ARRAPPEND k $.l V", "ARRINDEX k $.l V", "NUMINCRBY k $.n V"]
 )
@@ -122,7 +121,6 @@ def payload_of_lists(encoding, count):
     return json_payload(3, b"[%b]" % b",".join([b"[]"] * count))
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("encoding", [3, 4, 0], ids=["text", "cbor", "items"])
 def test_restore_has_the_same_limit_unless_it_moves_a_slot(encoding):
     node, large = limited_node(), payload_of_lists(encoding, 20_000)
@@ -131,8 +129,7 @@ def test_restore_has_the_same_limit_unless_it_moves_a_slot(encoding):
     assert node.call("RESTORE-ASKING", "moved", 0, large) == b"OK"
 
 
-@pytest.mark.release(but_first=1)
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize("encoding", [3, 4], ids=["text", "cbor"])
 def test_restore_refuses_a_huge_value_before_its_tree_is_built(encoding):
     node, payload, replies = limited_node("5mb"), payload_of_lists(encoding, 1_500_000), []

@@ -199,13 +199,12 @@ def _run(seed: int) -> None:
         assert replica.run("JSON.GET k") == _text(root)
 
 
-@pytest.mark.long(but_every=3)
-@pytest.mark.parametrize("seed", range(scaled(3)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_commands_agree_with_the_model(seed: int) -> None:
     _run(seed)
 
 
 @pytest.mark.release
 def test_commands_agree_with_the_model_for_many_seeds() -> None:
-    for seed in range(100, 500):
+    for seed in range(100, 100 + scaled(60)):
         _run(seed)

@@ -72,7 +72,6 @@ def test_memory_of_many_deleted_keys_returns_to_the_system_once_all_are_freed() 
     assert node.host.actions == ["release_some_memory"] * MEMORY_STEPS
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize(
     ("use", "free"),
     [
@@ -110,7 +109,7 @@ def test_memory_is_either_overhead_or_data() -> None:
     assert 0 < float(fields["used_memory_dataset_perc"].rstrip("%")) <= 100
 
 
-@pytest.mark.long(but_every=5)
+@pytest.mark.long
 @pytest.mark.parametrize("make", ALL_MAKERS)
 def test_every_value_has_a_size(make: Callable[[random.Random, bytes], list[Request]]) -> None:
     node = TestNode()

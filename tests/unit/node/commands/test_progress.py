@@ -64,8 +64,8 @@ def reports() -> Iterator[list[None]]:
     PROGRESS.listener = None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("line", COMMANDS, ids=lambda line: line[:20])
-@pytest.mark.long(but_every=7)
 def test_long_commands_report_progress(node: TestNode, reports: list[None], line: str) -> None:
     # Some of them need a few thousand more elements for a report.
     for _ in range(20):
@@ -83,8 +83,8 @@ WITH_MANY_ARGUMENTS = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("start", "words"), WITH_MANY_ARGUMENTS, ids=[start for start, _ in WITH_MANY_ARGUMENTS])
-@pytest.mark.long(but_every=7)
 def test_loops_over_arguments_report_progress(node: TestNode, reports: list[None], start: str, words: list) -> None:
     node.call(*start.split(), *words)
     assert len(reports) > 30

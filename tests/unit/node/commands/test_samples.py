@@ -17,8 +17,8 @@ def test_every_command_has_a_sample_or_a_reason() -> None:
     assert sampled <= ROWS.keys()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", DATA_SAMPLES)
-@pytest.mark.long(but_every=8)
 def test_a_write_reaches_replicas_and_a_read_does_not(name: str) -> None:
     for sample in DATA_SAMPLES[name]:
         primary = TestNode(Config(enable_debug_command="yes"))

@@ -26,7 +26,7 @@ def is_packed(node, key):
     return table.seek(key.encode()) and is_packed_collection(table.entry())
 
 
-@pytest.mark.long(but_every=7)
+@pytest.mark.long
 @pytest.mark.parametrize(("add", "count"), KINDS)
 @pytest.mark.parametrize("key", ["k", "k" * 127, "k" * 128])
 def test_a_collection_is_packed_while_it_is_small(add, count, key):

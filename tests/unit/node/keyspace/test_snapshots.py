@@ -259,7 +259,7 @@ def check_that_snapshots_ignore(change: Callable[[TestNode], Any], keys: str = K
     assert contents_of(snapshot) == before
 
 
-@pytest.mark.release(but_every=5)
+@pytest.mark.release
 @pytest.mark.parametrize("name", [name for name, row in ROWS.items() if row.flags & (WRITE | MAY_REPLICATE)])
 def test_no_sample_affects_a_snapshot(name: str) -> None:
     has_changed = False

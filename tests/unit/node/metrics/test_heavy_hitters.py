@@ -24,7 +24,6 @@ def zipf(seed: int, exponent: float, keys: int, length: int) -> Iterator[bytes]:
     yield from generator.choices(names, weights, k=length)
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("exponent", [0.8, 1.0, 1.3])
 @pytest.mark.parametrize("seed", range(scaled(1)))
 def test_the_heaviest_keys_of_a_zipf_stream_are_found(seed: int, exponent: float) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from tests.support.amount import scaled
 from tests.support.node import TestNode
 from tests.support.value_samples import ALL_MAKERS, QUESTIONS, requests_for
 from trivet_deploy.internal.bench.growth.shapes import SHAPES
@@ -156,8 +157,7 @@ def load_in_parts(data: bytes, rng: random.Random, most: int) -> TestNode:
     return node
 
 
-@pytest.mark.parametrize("seed", range(6))
-@pytest.mark.long(but_first=1)
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_a_part_may_end_anywhere(seed: int) -> None:
     rng = random.Random(seed)
     source = TestNode()
@@ -194,8 +194,7 @@ def random_tree(rng: random.Random, depth: int) -> object:
     return values if rng.random() < 0.5 else {f"{rng.choice('aé,')}{at}": each for at, each in enumerate(values)}
 
 
-@pytest.mark.parametrize("seed", range(30))
-@pytest.mark.long(but_every=7)
+@pytest.mark.parametrize("seed", range(scaled(5)))
 def test_a_document_in_pieces_has_its_text_and_its_memory(seed: int) -> None:
     rng = random.Random(seed)
     tree = random_tree(rng, 4)

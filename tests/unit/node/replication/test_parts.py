@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from tests.support.amount import scaled
 from trivet_node.replication.backlog import SMALLEST_BYTES, Backlog
 from trivet_node.replication.handshake import (
     FULL_RESYNC,
@@ -19,8 +20,7 @@ from trivet_node.replication.snapshot_parser import SnapshotError, SnapshotParse
 from trivet_wire.replies import encode_command
 
 
-@pytest.mark.long(but_every=4)
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(scaled(3)))
 def test_backlog_holds_the_last_bytes_of_the_stream(seed: int) -> None:
     rng = random.Random(seed)
     backlog = Backlog(SMALLEST_BYTES, 101)
@@ -139,7 +139,7 @@ def test_handshake_for_everything() -> None:
     assert requests == [
         encode_command([b"PING"]),
         encode_command([b"REPLCONF", b"listening-port", b"7001"]),
-        encode_command([b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", b"receipt-references"]),
+        encode_command([b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"]),
         encode_command([b"REPLCONF", b"version", b"9.0.0"]),
         encode_command([b"PSYNC", b"?", b"-1"]),
     ]

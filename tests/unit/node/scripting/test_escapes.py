@@ -42,7 +42,6 @@ def run(script):
     return state.run(state.compile(script.encode()), 0, []), server.commands
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize(
     "catch",
     [

@@ -28,7 +28,6 @@ def node():
     return node
 
 
-@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("as_function", [False, True])
 @pytest.mark.parametrize(
     "body",

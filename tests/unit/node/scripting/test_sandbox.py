@@ -194,7 +194,6 @@ def test_no_userdata_is_in_reach(node: TestNode) -> None:
     assert node.call("EVAL", CRAWL, 0) == []
 
 
-@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("attack", ATTACKS)
 def test_an_attack_changes_nothing(node: TestNode, attack: str) -> None:
     before = probe(node)

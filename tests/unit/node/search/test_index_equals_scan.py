@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.amount import scaled
 from tests.support.plain_search import Document, PlainScan, distance
 from tests.support.search_indexes import answer, value_of, view_of
 from tests.support.search_samples import Samples
@@ -17,16 +18,14 @@ from trivet_node.search.searching import parse_search
 ALL = [b"NOCONTENT", b"WITHSCORES", b"LIMIT", b"0", b"1000"]
 
 
-@pytest.mark.release(but_every=3)
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(4, 16))])
+@pytest.mark.parametrize("seed", range(scaled(4)))
 def test_search_equals_scan(seed: int) -> None:
     check(seed, rounds=3)
 
 
-@pytest.mark.nightly(but_every=13)
 @pytest.mark.release
-@pytest.mark.parametrize("seed", range(100, 200))
+@pytest.mark.parametrize("seed", range(100, 100 + scaled(6)))
 def test_search_equals_scan_for_many_seeds(seed: int) -> None:
     check(seed, rounds=6)
 

@@ -107,7 +107,7 @@ def index_with_five_rare(size: int) -> Index:
     return index
 
 
-@pytest.mark.long(but_every=3)
+@pytest.mark.long
 @pytest.mark.interpreted
 @pytest.mark.parametrize(
     "query",

@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from tests.support.amount import scaled
 from tests.support.node import TestNode
 from trivet_client.search import escape_tag, escape_words
 from trivet_node.search.definitions import DEFAULT_STOP_WORDS
@@ -34,8 +35,7 @@ def found(node, query, dialect=2):
     return {int(key) for key in reply[1:]}
 
 
-@pytest.mark.long(but_every=7)
-@pytest.mark.parametrize("seed", range(7))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 @pytest.mark.parametrize(
     ("options", "stop_words"),
     [("", DEFAULT_STOP_WORDS), ("STOPWORDS 0", set()), ("STOPWORDS 2 bank 7", {b"bank", b"7"})],

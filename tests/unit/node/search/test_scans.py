@@ -4,6 +4,7 @@ from random import Random
 
 import pytest
 
+from tests.support.amount import scaled
 from tests.support.node import parse_replies
 from tests.support.search_indexes import answer, value_of
 from tests.support.search_samples import Samples
@@ -79,8 +80,7 @@ class Shop:
         return answer([self.index], self.view(), arguments)
 
 
-@pytest.mark.long(but_every=4)
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_without_writes_even_the_scores_are_the_same(seed):
     shop = Shop(seed)
     for _ in range(30):
@@ -89,8 +89,7 @@ def test_without_writes_even_the_scores_are_the_same(seed):
         assert parse_replies(finished(work) + DURATION)[0] == shop.at_once(arguments), arguments
 
 
-@pytest.mark.long(but_every=4)
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_a_part_shows_the_documents_at_the_end_of_its_scan(seed):
     shop = Shop(seed)
     for _ in range(20):
@@ -100,8 +99,7 @@ def test_a_part_shows_the_documents_at_the_end_of_its_scan(seed):
         assert not shop.index.watchers
 
 
-@pytest.mark.long(but_every=4)
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_the_parts_of_shards_merge_to_the_same_reply(seed):
     shop = Shop(seed)
     shards = [Index(shop.index.definition) for _ in range(3)]

@@ -258,7 +258,6 @@ def test_patterns_are_complete_or_an_error() -> None:
         store.search("'@t:(" + "|".join(["wo*"] * (finders.EXPANSIONS_MAX // 1000 + 1)) + ")'")
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("query", ["*", "x", "'x y' SLOP 0", "*or*", "'@p:[0 0 9 km]' LIMIT 0 0", "* SORTBY t"])
 def test_long_loops_look_at_the_time(query: str) -> None:
     def check_time() -> None:

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from tests.support.amount import scaled
 from tests.support.replication import ReplicationNode, synchronized
 from trivet_node.server import output
 
@@ -53,9 +54,8 @@ CHANGES = [
 ]
 
 
-@pytest.mark.release(but_every=3)
 @pytest.mark.long
-@pytest.mark.parametrize("batch", range(4))
+@pytest.mark.parametrize("batch", range(scaled(1)))
 def test_a_continued_watch_ends_as_the_original_does(batch):
     outcomes = set()
     for seed in range(100 * batch, 100 * batch + 100):

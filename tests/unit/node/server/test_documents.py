@@ -10,6 +10,7 @@ from typing import get_args
 
 import pytest
 
+from tests.support.amount import scaled
 from tests.support.node import TestNode
 from tests.support.replication import ReplicationNode, synchronized
 from tests.support.value_samples import ALL_MAKERS, QUESTIONS, document, document_change
@@ -153,7 +154,7 @@ def test_a_growing_document_evicts_other_keys_or_is_refused(node):
     assert node.run("JSON.SET victim $ {}") == b"OK"
 
 
-@pytest.mark.long(but_every=7)
+@pytest.mark.long
 @pytest.mark.parametrize("line", ["UNLINK k", "FLUSHALL ASYNC", "JSON.DEL k", "JSON.SET k $ 1"])
 @pytest.mark.parametrize("shape", [lambda items: {"a": [{"b": items}]}, lambda items: {x["name"]: x for x in items}])
 def test_a_large_tree_is_freed_in_steps(line, shape):
@@ -182,8 +183,7 @@ def test_freeing_does_not_change_a_tree_that_is_still_in_use():
     assert kept.root() == records(1000)
 
 
-@pytest.mark.long(but_every=3)
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_a_replica_follows_from_a_snapshot_and_the_stream(seed):
     rng, primary, keys = random.Random(seed), ReplicationNode("a"), [b"k%d" % number for number in range(8)]
     for key in keys:

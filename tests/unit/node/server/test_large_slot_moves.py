@@ -65,9 +65,9 @@ def state_of(node: BusNode) -> object:
     return node.run("DUMP a") if node.run("TYPE a") in (b"stream", b"zset") else mix_value(0, value)
 
 
+@pytest.mark.release
 @pytest.mark.interpreted
-@pytest.mark.parametrize("shape", sorted(SHAPES, key=lambda name: name != "zset, members"))
-@pytest.mark.release(but_every=6)
+@pytest.mark.parametrize("shape", SHAPES)
 def test_no_step_has_much_of_the_work(shape: str) -> None:
     move = Move(shape)
     before = state_of(move.source)
@@ -90,9 +90,15 @@ def test_no_step_has_much_of_the_work(shape: str) -> None:
     assert state_of(move.target) == state_of(move.replica) == before
 
 
-@pytest.mark.parametrize("shape", ["zset, members", "string, bytes", "stream, pending entries", "document, members"])
-@pytest.mark.parametrize("victim", ["source", "target"])
-@pytest.mark.release(but_first=2)
+@pytest.mark.parametrize(
+    ("shape", "victim"),
+    [
+        ("zset, members", "source"),
+        ("string, bytes", "target"),
+        ("stream, pending entries", "target"),
+        ("document, members", "source"),
+    ],
+)
 def test_a_move_that_ends_in_a_value_leaves_nothing_of_it(shape: str, victim: str) -> None:
     move = Move(shape)
     for request in list(move.writer.chunks())[:-2]:

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from tests.support.amount import scaled
 from tests.support.receipts import loaded, opened, resume
 from tests.support.replication import ReplicationNode, synchronized
 from trivet_node.receipts.records import MARK, decode
@@ -37,7 +38,6 @@ def after_failover(link, session):
     return resume(link.replica, session, 0, 1000)
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize(
     "lines",
     [
@@ -98,8 +98,7 @@ def test_a_damaged_or_unread_reference_gives_no_receipt(link):
                 assert restore(record, link.primary.keyspace, 16).receipts() in ([], [BULK])
 
 
-@pytest.mark.long(but_every=4)
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(scaled(3)))
 def test_a_replica_has_the_true_replies_whatever_happens_between_a_read_and_a_write(seed):
     rng = random.Random(seed)
     link = synchronized(ReplicationNode("b"), ReplicationNode("a"))

@@ -5,6 +5,7 @@ import random
 
 import pytest
 
+from tests.support.amount import scaled
 from tests.support.node import TestNode, parse_replies
 from tests.support.receipts import UNKNOWN, loaded, opened, pass_time, resume
 from tests.support.replication import ReplicationLink, ReplicationNode
@@ -80,7 +81,6 @@ def test_an_open_transaction_has_not_run(node):
     assert resume(node, session, 0, 4) == [1, [b":1\r\n"]]
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize(
     ("line", "receipt"),
     [
@@ -224,8 +224,7 @@ def test_a_closed_session_is_unknown_on_the_replica_too():
     assert resume(replica, session, 0, 3) == UNKNOWN
 
 
-@pytest.mark.long(but_every=9)
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", range(scaled(5)))
 def test_a_replica_has_a_receipt_exactly_if_it_has_the_write(seed):
     chance = random.Random(seed)
     primary, replica, link = replicated()

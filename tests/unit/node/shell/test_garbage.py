@@ -100,7 +100,6 @@ def test_the_new_segments_of_a_growing_key_table_are_not_examined(followed: list
     assert sum(1 for _ in table.items()) == 60_000
 
 
-@pytest.mark.release(but_every=3)
 @pytest.mark.long
 @pytest.mark.parametrize("kind", [list, tuple, set, deque, dict.fromkeys])
 @pytest.mark.parametrize("collect", [GarbageCollector().collect_new, empty_free_lists])

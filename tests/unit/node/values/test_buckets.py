@@ -192,7 +192,7 @@ def test_every_key_can_be_drawn_in_a_few_attempts_while_the_table_changes(seed: 
     assert count_draws(source, seed) < 4 * draws
 
 
-@pytest.mark.long(but_every=3)
+@pytest.mark.long
 @pytest.mark.parametrize("stored", [20_000, 100, 0])
 def test_reserved_buckets_are_used_or_removed(stored: int) -> None:
     buckets = table(10)
@@ -293,7 +293,6 @@ def test_the_hash_is_the_same_compiled_and_interpreted(key: bytes, expected: int
     assert stable_hash(key) == hash_of_part(b"before" + key + b"behind", 6, 6 + len(key)) == expected
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("form", [b"%d", b"%05d", b"user:%d", b"{tag}:item:%09d", b"%d:a key with a long name"])
 def test_numbered_keys_have_evenly_distributed_hashes(form: bytes) -> None:
     counts = [0] * 1024

@@ -6,6 +6,7 @@ from collections import Counter
 import pytest
 from librt.random import Random
 
+from tests.support.amount import scaled
 from trivet_node.values import listpack
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.hashes import Hash, from_listpack, from_pairs
@@ -25,8 +26,7 @@ def filled(count: int) -> Hash:
     return from_pairs([b"%d" % (number // 2) for number in range(2 * count)], LIMITS)
 
 
-@pytest.mark.long(but_every=3)
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(scaled(3)))
 def test_behaves_like_a_dict(seed: int) -> None:
     rng = random.Random(seed)
     bound = limits(rng.choice((0, 3, 20, 1000)), rng.choice((3, 64)))

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from tests.support.amount import scaled
 from trivet_node.values.id_map import CHUNK_KEYS, Cursor, IdMap
 
 
@@ -17,8 +18,7 @@ def walked(entries: IdMap) -> list[tuple[int, object]]:
     return found
 
 
-@pytest.mark.long(but_every=3)
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_behaves_like_a_dictionary(seed: int) -> None:
     rng = random.Random(seed)
     entries, model = IdMap(), dict[int, object]()

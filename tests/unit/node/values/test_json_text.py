@@ -85,7 +85,6 @@ def test_a_long_text_has_the_same_error_as_a_short_one(before: bytes, after: byt
         assert _error_of(text + b" " * 70_000) == _error_of(text), value
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.interpreted
 @pytest.mark.parametrize("element", [1, "a\nb", {"id": 1, "tags": ["red", {"weight": 0.5}]}])
 def test_the_scanner_skips_most_of_a_text_that_is_cut_off(element: object) -> None:

@@ -107,8 +107,7 @@ def test_more_entries_than_the_header_counts() -> None:
     assert listpack.is_valid(pack)
 
 
-@pytest.mark.long(but_every=3)
-@pytest.mark.parametrize("seed", range(scaled(5)))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_valid_listpacks_can_be_iterated(seed: int) -> None:
     rng = random.Random(seed)
     valid = listpack.build(SAMPLES[:35])

@@ -82,7 +82,6 @@ def check_positions(rng: random.Random, made: List, model: list[bytes], value: b
     assert made.positions(Search(value, skip, most, within, from_tail)) == wanted
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("limit", [-2, -1, 1, 50, 0])
 def test_behaves_like_a_python_list(limit: int) -> None:
     for seed in range(scaled(2)):

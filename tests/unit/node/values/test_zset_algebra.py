@@ -20,7 +20,6 @@ def operand_of(model: dict[bytes, float]) -> Operand:
     return Operand(None, members)
 
 
-@pytest.mark.long(but_every=4)
 @pytest.mark.parametrize("highest_score", [1, 9])
 @pytest.mark.parametrize("sizes", [(600, 513, 256), (512,), (600, 20, 0, 30), (10, 600), (100, 90), (16, 100, 120)])
 def test_as_dicts(sizes: tuple[int, ...], highest_score: int) -> None:

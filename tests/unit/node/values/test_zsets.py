@@ -24,7 +24,6 @@ def in_order(model: dict[bytes, float]) -> list[tuple[bytes, float]]:
     return sorted(model.items(), key=lambda item: (item[1], item[0]))
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("entries", [0, 60, 10**6])
 def test_as_a_dict(entries: int) -> None:
     rng = random.Random(entries)

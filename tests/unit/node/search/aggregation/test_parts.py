@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 
+from tests.support.amount import scaled
 from trivet_node.search.aggregation.request import AggregateRequest, parse_aggregate
 from trivet_node.search.aggregation.steps import Budget, Table
 from trivet_node.search.definitions import parse_create
@@ -62,8 +63,7 @@ def merged(request: AggregateRequest, parts: list[Table]) -> str:
     return repr(request.merge(parts, lambda: None, Random(0)))
 
 
-@pytest.mark.long(but_every=3)
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_shards_give_the_rows_of_one_node(seed):
     random = Random(seed)
     values = documents(random, 60)

@@ -26,7 +26,6 @@ def receive(data, step=1 << 30, **settings):
     return primary, replica
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("step", [1, 1 << 30])
 @pytest.mark.parametrize(
     ("data", "reason"),

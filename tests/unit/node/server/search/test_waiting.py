@@ -90,7 +90,6 @@ def test_a_script_gets_an_error_at_the_time_limit():
     assert error.startswith("Timeout limit was reached: the index is not up to date yet (")
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize(
     ("lines", "reply"),
     [
@@ -170,7 +169,7 @@ def test_searches_on_the_old_fields_go_on_during_ft_alter_and_see_each_write(alt
     assert (int(info["indexing"]), int(info["num_docs"]), len(info["attributes"]) > 1) == (1, MANY - 2, True)
 
 
-@pytest.mark.long(but_every=2)
+@pytest.mark.long
 @pytest.mark.parametrize("query", ["'@tag:{red} @n:[5 5]'", "word", "@tag:{blue} SORTBY n", "@t:wor*"])
 def test_a_search_that_needs_a_new_field_waits_for_it(altered, query):
     altered.run("HSET doc:new tag red,blue n 5 t word")

@@ -79,7 +79,6 @@ def test_replies_leave_in_order_when_the_replica_has_written_them(pair):
     assert (pair.held.held_bytes, client.unsent_bytes) == (0, 0)
 
 
-@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize(
     ("before", "after"),
     [
