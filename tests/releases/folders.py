@@ -9,6 +9,8 @@ expected content: for each server, the reads and the replies that the release ga
     append-only   0.2    the append-only directory of a killed node, and an ACL file
     backup        0.3    a backup of the cluster
     container     0.9    the volumes of a node and a sentinel
+    both-files    0.11   the snapshot and the append-only directory of a killed node with the default settings
+    async-cluster 0.11   the directory of `trivet up --no-sync`, with a secret for the bus
 """
 
 import hashlib

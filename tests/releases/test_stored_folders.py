@@ -1,21 +1,24 @@
 """This checkout opens the stored data folder of each release, with all its content. folders.py describes them."""
 
+import contextlib
 import json
 import os
 import re
 import shlex
+import sys
 from pathlib import Path
 
 import pytest
 
 from tests.releases import folders
-from tests.releases.folders import container_in, content, has, node_in, unpack
+from tests.releases.folders import container_in, content, has, unpack
 from tests.releases.servers import TIMEOUT_S, running, server_of
 from tests.releases.versions import CHECKOUT, RELEASES
 from tests.releases.write_folder import fill
 from tests.support.commands import run_trivet
+from tests.support.forked_commands import run_forked
 from tests.support.manual import Shell, examples
-from tests.support.processes import HOST, call, free_port, wait_until
+from tests.support.processes import HOST, ForkedServer, call, free_port, free_ports, start_trivet_node, wait_until
 from tests.support.servers import info
 from trivet_node.version import TRIVET_VERSION
 from trivet_wire.process.files import DISK
@@ -39,6 +42,15 @@ FORMATS = [
     ("0.9", "container/*/*.conf", b"# From outside at the last start"),
     ("0.9", "container/node/saved-users.acl", b"user ada"),
     ("0.10", "append-only/users.acl", b'"~c)"'),
+    ("0.11", "both-files/*/*.aof", b"#crc:"),
+    ("0.11", "both-files/*/appendonly.aof.snapshot", b'"dump.rdb"'),
+    ("0.11", "cluster/*/*/appendonly.aof.stamp-*", b""),
+    ("0.11", "cluster/*/*.in-sync", b'"stamp"'),
+    ("0.11", "cluster/*/redis.conf", b"replication-mode sync"),
+    ("0.11", "async-cluster/*/redis.conf", b"replication-mode async"),
+    ("0.11", "async-cluster/*/nodes.conf", b"proven=1"),
+    ("0.11", "append-only/*/*.aof", b"#del:"),
+    ("0.11", "append-only/*/*.aof", b"#absent:"),
 ]
 
 
@@ -47,7 +59,7 @@ def since(first):
 
 
 def test_each_release_has_a_folder():
-    assert [f"0.{minor}" for minor in range(1, 11)] == folders.NAMES[:10]
+    assert [f"0.{minor}" for minor in range(1, len(folders.NAMES) + 1)] == folders.NAMES
     assert RELEASES[-1] == folders.NAMES[-1]
 
 
@@ -66,20 +78,37 @@ def with_ports(text, first_port):
     return re.sub(r"\b[23]17[01]\d\b", lambda port: str(int(port[0]) - folders.FIRST_PORT + first_port), text)
 
 
+def as_own(state, directory):
+    """Return the content of an .in-sync file with the inode and the ctime that the unpacked files have got.
+
+    With those of the original files, the node would treat `directory` as a restored copy, and leave the in-sync set.
+    """
+    own = {"files_id": DISK.directory_id(directory), "boot_id": "earlier"}
+    if "stamp" in state:
+        number = state["stamp"].partition(":")[0]
+        own["stamp"] = f"{number}:{DISK.changed_ns(directory / f'appendonly.aof.stamp-{number}')}"
+    return state | own
+
+
 def relocate(directory, first_port=folders.FIRST_PORT):
     """Make the files look as if they had been written in this directory, with other ports, before the last boot."""
-    for path in directory.glob("cluster/*-*"):
+    for path in directory.glob("*cluster/*-*"):
         path.rename(path.with_name(with_ports(path.name, first_port)))
     for path in filter(Path.is_file, directory.rglob("*")):
         if path.suffix in (".conf", ".json", ".in-sync"):
             times, text = path.stat(), path.read_text().replace(str(folders.ORIGIN), str(directory))
             if path.suffix == ".in-sync":
-                # A node would take another directory than its own for a restored copy, and leave the in-sync set.
-                own = {"files_id": DISK.directory_id(path.with_name("appendonlydir")), "boot_id": "earlier"}
-                text = json.dumps(json.loads(text) | own)
+                text = json.dumps(as_own(json.loads(text), path.with_name("appendonlydir")))
             path.write_text(with_ports(text, first_port))
             # A start compares the times of some files.
             os.utime(path, ns=(times.st_atime_ns, times.st_mtime_ns))
+
+
+def forked_node(directory):
+    """Return a node of this checkout with the files in `directory`. It is not started."""
+    port = free_port()
+    options = [str(directory / "node.conf"), "--port", str(port), "--dir", str(directory)]
+    return ForkedServer([sys.executable, "-m", "trivet_node", *options], port, directory)
 
 
 def open_twice(server, expected):
@@ -95,17 +124,23 @@ def open_twice(server, expected):
 def test_a_snapshot_and_a_rewritten_configuration(name, tmp_path):
     expected = unpack(name, tmp_path)
     relocate(tmp_path)
-    open_twice(node_in(CHECKOUT, tmp_path / "snapshot"), expected["snapshot"])
+    open_twice(forked_node(tmp_path / "snapshot"), expected["snapshot"])
 
 
 @since("0.2")
 def test_an_append_only_file_and_users(name, tmp_path):
     expected = unpack(name, tmp_path)
-    open_twice(node_in(CHECKOUT, tmp_path / "append-only"), expected["append-only"])
+    open_twice(forked_node(tmp_path / "append-only"), expected["append-only"])
+
+
+@since("0.11")
+def test_an_append_only_file_beside_an_older_snapshot(name, tmp_path):
+    expected = unpack(name, tmp_path)
+    open_twice(forked_node(tmp_path / "both-files"), expected["both-files"])
 
 
 def restored(tmp_path, expected, *arguments):
-    with running(server_of(CHECKOUT, "node", tmp_path)) as (node,):
+    with start_trivet_node(tmp_path) as node:
         done = run_trivet("restore", *arguments, f"{HOST}:{node.port}")
         assert done.returncode == 0, done.stdout + done.stderr
         return content(node.port, expected)
@@ -136,17 +171,34 @@ def test_the_volumes_of_containers(name, tmp_path):
     open_twice(container_in(CHECKOUT, tmp_path / "container" / "node"), wanted)
 
 
-@pytest.mark.parametrize(
-    "name",
-    [pytest.param(name, marks=[] if name in ("0.1", RELEASES[-1]) else pytest.mark.release) for name in folders.NAMES],
-)
+@contextlib.contextmanager
+def brought_up(directory):
+    """Run `trivet up` with a stored cluster, and yield its first port."""
+    first_port = free_ports(2 * folders.SENTINEL_OFFSET)
+    relocate(directory.parent, first_port)
+    ports = ("--port", first_port, "--sentinel-port", first_port + folders.SENTINEL_OFFSET)
+    variables = {"XDG_STATE_HOME": str(directory.parent / "state")}
+    try:
+        done = run_forked("up", "--detach", "--dir", directory, *ports, variables=variables)
+        assert done.returncode == 0, done.stdout + done.stderr
+        yield first_port
+    finally:
+        run_forked("down", "--dir", directory, variables=variables)
+
+
+def identities(directory):
+    """Return the IDs in each .in-sync file. A node that doubts its files takes new ones."""
+    states = [json.loads(path.read_text()) for path in directory.glob("*/*.in-sync")]
+    return {(state["node_id"], state["data_id"]) for state in states}
+
+
+@since("0.1")
 def test_the_directory_of_trivet_up(name, tmp_path):
     expected = unpack(name, tmp_path)
-    with Shell(tmp_path) as shell:
-        relocate(tmp_path, shell.first_port)
-        ports = range(shell.first_port, shell.first_port + 2 * folders.PRIMARIES)
-        sentinel_port = shell.first_port + folders.SENTINEL_OFFSET
-        shell.run(f"trivet up --detach --dir cluster --port 7000 --sentinel-port {7000 + folders.SENTINEL_OFFSET}")
+    members = identities(tmp_path / "cluster")
+    with brought_up(tmp_path / "cluster") as first_port:
+        ports = range(first_port, first_port + 2 * folders.PRIMARIES)
+        sentinel_port = first_port + folders.SENTINEL_OFFSET
         assert [call(port, "CLUSTER", "MYID").decode() for port in ports] == expected["node-ids"]
         primaries = [port for port in ports if call(port, "ROLE")[0] == b"master"]
         found = [content(port, shard) for port in primaries for shard in expected["cluster"]]
@@ -155,6 +207,16 @@ def test_the_directory_of_trivet_up(name, tmp_path):
         assert len(call(sentinel_port, "SENTINEL", "MASTERS")) == folders.PRIMARIES
         if has(name, "0.3"):
             assert [info_fields(call(port, "INFO"))["replication_mode"] for port in primaries] == ["sync", "sync"]
+        if has(name, "0.11"):
+            assert identities(tmp_path / "cluster") == members
+
+
+@since("0.11")
+def test_an_asynchronous_cluster_keeps_its_mode(name, tmp_path):
+    expected = unpack(name, tmp_path)["async-cluster"]
+    with brought_up(tmp_path / "async-cluster") as first_port:
+        [primary] = [port for port in (first_port, first_port + 1) if call(port, "ROLE")[0] == b"master"]
+        assert content(primary, expected) == expected
 
 
 def test_trivet_up_upgrades_the_running_cluster_of_the_last_release(release, tmp_path):

@@ -18,9 +18,11 @@ from tests.support.programs import require
 from tests.support.tools import give_up
 
 ROOT = Path(__file__).resolve().parents[2]
-# The last release, from which a running cluster upgrades, with its commit.
-COMMITS = {"0.10": "dbad8629"}
-RELEASES = tuple(COMMITS)
+# The last release, from which a running cluster upgrades.
+RELEASES = ("0.11",)
+# The release before it. Its servers are refused.
+TOO_OLD = "0.10"
+COMMITS = {"0.10": "dbad8629", "0.11": "774ab20d"}
 # git ignores this directory.
 _INSTALLED = ROOT / ".venv-releases"
 _SOURCES = ("wire", "node", "sentinel", "cluster_client", "deploy")

@@ -123,7 +123,7 @@ def directory_with(name, *lines):
 
 
 def write_snapshot(name, release):
-    with running(node_in(release, directory_with("snapshot"))) as (node,):
+    with running(node_in(release, directory_with("snapshot", "appendonly no"))) as (node,):
         reads = [*fill_node(name, node.port, "saved"), "CONFIG GET masterauth"]
         reads += add_users(node.port) if has(name, "0.2") else []
         run(node.port, ("CONFIG", "SET", "masterauth", 'a "b" é'), ("CONFIG", "REWRITE"))
@@ -147,7 +147,8 @@ def write_append_only(name, release):
             seconds, microseconds = node.call("TIME")
             expected["history-until-ms"] = int(seconds) * 1000 + int(microseconds) // 1000
             time.sleep(0.1)
-            run(node.port, ["FLUSHALL"])
+            # Since 0.11, the history names the client that deletes, and the keys that it has not found.
+            run(node.port, ("DEL", "flushed:4:0"), ("DEL", "absent"), ["FLUSHALL"])
         reads = fill_node(name, node.port, "base") + add_users(node.port)
         run(node.port, ["BGREWRITEAOF"], ("ACL", "SAVE"))
         wait_until(lambda: info(node, "persistence")["aof_rewrite_in_progress"] == "0", TIMEOUT_S, "the rewrite ends")
@@ -160,11 +161,21 @@ def write_append_only(name, release):
     return expected
 
 
+def write_both_files(_, release):
+    """A killed node without replicas or a history. Its snapshot lacks the last writes, and a note names it."""
+    with running(node_in(release, directory_with("both-files"))) as (node,):
+        reads = fill(node.port, "saved", sizes=[4])
+        run(node.port, ["SAVE"])
+        reads += fill(node.port, "appended", sizes=[4])
+        return {"both-files": content(node.port, reads)}
+
+
 def write_cluster(name, release):
     directory, sentinel_port = ORIGIN / "cluster", FIRST_PORT + SENTINEL_OFFSET
     options = ["--primaries", PRIMARIES, "--port", FIRST_PORT, "--sentinel-port", sentinel_port]
     options += ["--set", "maxclients=500"] if has(name, "0.2") else []
-    options += ["--sync"] if has(name, "0.3") else []
+    # Since 0.11, that is the default, which the nodes then save.
+    options += ["--sync"] if has(name, "0.3") and not has(name, "0.11") else []
     options += ["--set", "host-id=example", "--set", "availability-zone=north"] if has(name, "0.4") else []
     expected = {"cluster": [], "backup": []}
     try:
@@ -183,6 +194,21 @@ def write_cluster(name, release):
     finally:
         output_of(*release.trivet, "down", "--dir", directory)
     return expected
+
+
+def write_async_cluster(_, release):
+    """Only the saved mode keeps the next `trivet up` from making this cluster synchronous."""
+    directory = ORIGIN / "async-cluster"
+    options = ["--primaries", 1, "--port", FIRST_PORT, "--sentinel-port", FIRST_PORT + SENTINEL_OFFSET, "--no-sync"]
+    # A node that has proven the secret gets the mark `proven` in nodes.conf.
+    options += ["--set", "cluster-secret=example"]
+    try:
+        output_of(*release.trivet, "up", "--detach", "--dir", directory, *options)
+        expected = content(FIRST_PORT, [*fill(FIRST_PORT, "async", sizes=[4]), "CONFIG GET replication-mode"])
+        assert call(FIRST_PORT, "WAIT", 1, 0) == 1
+    finally:
+        output_of(*release.trivet, "down", "--dir", directory)
+    return {"async-cluster": expected}
 
 
 def write_container(_, release):
@@ -209,6 +235,7 @@ def without_owner(member):
 def main(name, commit):
     release = install_commit(commit)
     writers = {"0.1": [write_snapshot, write_cluster], "0.2": [write_append_only], "0.9": [write_container]}
+    writers["0.11"] = [write_both_files, write_async_cluster]
     expected = {}
     ORIGIN.mkdir()
     try:
