@@ -8,8 +8,6 @@ from typing import final
 
 from mypy_extensions import mypyc_attr
 
-from trivet_wire.addresses import Address
-
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Event:
@@ -57,15 +55,6 @@ class Received(Event):
         self.local_host: str = local_host
 
 
-@final
-class ReleaseKnown(Event):
-    """The answer to AskRelease. `refusal` says why the node is too old, or is None."""
-
-    def __init__(self, question: "AskRelease", refusal: str | None) -> None:
-        self.question: AskRelease = question
-        self.refusal: str | None = refusal
-
-
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Effect:
     """An action for the caller of the machine."""
@@ -109,19 +98,6 @@ class Disconnect(Effect):
 
     def __init__(self, link: int) -> None:
         self.link: int = link
-
-
-@final
-class AskRelease(Effect):
-    """Read the release of a node from INFO at its address for clients, and report ReleaseKnown.
-
-    Log in only if it `is_member`: a node that has not joined yet could name any address, and must not get the password.
-    """
-
-    def __init__(self, node_id: str, address: Address, is_member: bool) -> None:
-        self.node_id: str = node_id
-        self.address: Address = address
-        self.is_member: bool = is_member
 
 
 @final

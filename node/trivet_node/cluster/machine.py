@@ -22,7 +22,6 @@ from trivet_node.cluster.effects import (
     LinkFull,
     LinkUp,
     Received,
-    ReleaseKnown,
     SaveConfig,
 )
 from trivet_node.cluster.health import update_health
@@ -30,7 +29,7 @@ from trivet_node.cluster.heartbeats import RANDOM_PING_INTERVAL_MS, check_nodes,
 from trivet_node.cluster.membership import forget_failed_nodes
 from trivet_node.cluster.messages import NodeRecord
 from trivet_node.cluster.nodes import NEVER, ClusterNode, earliest
-from trivet_node.cluster.receiving import link_down, link_up, receive, release_known, replace_full_link
+from trivet_node.cluster.receiving import link_down, link_up, receive, replace_full_link
 from trivet_node.cluster.replica_migration import migrate_if_needed
 from trivet_node.cluster.slots import slot_flags
 from trivet_node.cluster.state import (
@@ -119,8 +118,6 @@ class ClusterMachine:
             link_down(state, event.link, event.refused)
         elif isinstance(event, LinkFull):
             replace_full_link(state, event.link)
-        elif isinstance(event, ReleaseKnown):
-            release_known(state, event, self._records)
 
     def was_absent(self, now_ms: int) -> bool:
         """Return whether the process has just been absent: stopped, or busy with one command.

@@ -167,7 +167,7 @@ def receive(state: ClusterState, link: Link, sender: ClusterNode, message: Messa
             _handle_invitation(state, sender)
     elif message.kind == messages.MANUAL_START:
         _handle_request(state, link, sender, message.payload[0])
-    elif message.payload[0] == _UNREQUESTED or message.sender.stream_id in (b"", state.stream_id):
+    elif message.payload[0] == _UNREQUESTED or message.sender.stream_id == state.stream_id:
         # With another ID, the replication link leads to an earlier process of the primary. The replica asks again.
         _primary_paused(state, sender, message.payload[0], int(message.payload[1]))
 

@@ -19,9 +19,9 @@ A message is a RESP array of bulk strings: the kind, the header, and further par
 The header and the records are words `name=value`, separated by spaces. A reader skips unknown names, so that nodes of
 different versions understand each other. Names that start with `x-` are metadata that nodes publish about themselves.
 `kinds` lists the kinds that the sender understands beyond the basic ones (versions.py).
-`recent` says that the sender is newer than release 0.10 (versions.py).
+`recent` says that the sender runs release 0.11 or later (versions.py).
 `search` is a digest of the sender's index definitions, if it has any.
-`stream` is the replication ID of a primary that has paused writes for a manual failover. Release 0.10 omits it.
+`stream` is the replication ID of a primary that has paused writes for a manual failover.
 `written` is the position of the last write of an idle primary: in its own header, and in reports of its failure.
 (Redis Cluster has the same messages in binary form: "Heartbeat packet content".)
 """

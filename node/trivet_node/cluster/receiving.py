@@ -23,7 +23,6 @@ from trivet_node.cluster.effects import (
     Disconnect,
     Log,
     Received,
-    ReleaseKnown,
 )
 from trivet_node.cluster.epochs import NO_DOUBT, observe_epoch
 from trivet_node.cluster.failure import clear_failure, has_just_returned, mark_failed, record_report
@@ -70,7 +69,6 @@ def link_up(state: ClusterState, number: int) -> None:
 
 def link_down(state: ClusterState, number: int, refused: bool) -> None:
     """Remove a closed link. If this node opened it, schedule a new connection. `refused`: the link was never open."""
-    versions.forget_link(state, number)
     link = state.links.pop(number, None)
     if link is not None and link.node is not None and link.node.link == number:
         link.node.refuses_connections = refused
@@ -90,7 +88,6 @@ def replace_full_link(state: ClusterState, number: int) -> None:
         connect(state, link.node)
     else:
         del state.links[number]
-        versions.forget_link(state, number)
         state.effects.append(Disconnect(number))
 
 
@@ -103,7 +100,9 @@ def receive(state: ClusterState, event: Received, known_records: dict[bytes, Nod
         state.effects.append(Disconnect(event.link))
         link_down(state, event.link, refused=False)
         return
-    if versions.must_wait(state, event, message):
+    if versions.refuses(state, message, event.peer_host):
+        state.effects.append(Disconnect(event.link))
+        link_down(state, event.link, refused=False)
         return
     link = state.links.get(event.link)
     if link is None:
@@ -132,18 +131,6 @@ def receive(state: ClusterState, event: Received, known_records: dict[bytes, Nod
     elif sender is not None:
         _update_role_of_requester(state, sender, message)
         _handle_message(state, link, sender, message)
-
-
-def release_known(state: ClusterState, answer: ReleaseKnown, known_records: dict[bytes, NodeRecord]) -> None:
-    """Handle the messages that have waited for the release of their sender, or close their links."""
-    waiting = versions.end_wait(state, answer)
-    if answer.refusal is None:
-        for event in waiting:
-            receive(state, event, known_records)
-        return
-    for number in dict.fromkeys([event.link for event in waiting]):
-        state.effects.append(Disconnect(number))
-        link_down(state, number, refused=False)
 
 
 def _update_role_of_requester(state: ClusterState, sender: ClusterNode, message: Message) -> None:

@@ -237,8 +237,7 @@ class Export:
             return b""
         self._last_request_ms = now_ms
         ranges = [b"%d" % slot for each in self.migration.ranges for slot in each]
-        # A node of 0.10 refuses the request with the ID, and answers the second one.
-        return self.ask(b"OUTCOME", [*ranges, self.migration.target_id.encode()]) + self._request(b"OUTCOME", ranges)
+        return self.ask(b"OUTCOME", [*ranges, self.migration.target_id.encode()])
 
     def ask(self, step: bytes, arguments: list[bytes]) -> bytes:
         """Return the first request of a connection, after the login if one is needed."""

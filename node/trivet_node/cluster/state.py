@@ -17,7 +17,7 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from trivet_node.cluster import timeline
-from trivet_node.cluster.effects import Effect, Log, Reach, Received
+from trivet_node.cluster.effects import Effect, Log, Reach
 from trivet_node.cluster.key_moves import KeyMoves
 from trivet_node.cluster.nodes import MYSELF, NEVER, PRIMARY, REPLICA, ClusterNode, same_shard
 from trivet_node.cluster.options import ClusterOptions
@@ -240,10 +240,7 @@ class ClusterState:
         self.data_shard_id: str = ""
         self.standing: Standing = Standing()
         self.links: dict[int, Link] = {}
-        # For versions.py: the messages of senders whose release is being asked for, by their ID; the senders that were
-        # asked and are admitted; and when the log may name a refused one again.
-        self.waiting_messages: dict[str, list[Received]] = {}
-        self.admitted_ids: set[str] = set()
+        # When the log may name a node of an older release again (versions.py).
         self.refusal_log_at_ms: int = 0
         self.next_link: int = 1
         # How many links were closed because of too much unsent data.

@@ -35,8 +35,6 @@ KEEPS_DATA: Final = b"keeps-data"
 KEEP_DATA: Final = b"NOMASTERLINK Can't SYNC: this master has started without the data that the replica has"
 # In place of OWN_DATA: a sentinel has sent the replica here, and its keys are those of an earlier primary of the group.
 EARLIER_DATA: Final = b"earlier-data"
-# Without this, a primary of release 0.10 does not shorten its records of receipts (receipts/references.py).
-RECEIPT_REFERENCES: Final = b"receipt-references"
 # The answer of a restarted primary that copies the data of a replica first.
 TAKES_NEWER_DATA: Final = b"NOMASTERLINK Can't SYNC while taking newer data from a replica"
 
@@ -159,7 +157,7 @@ def _requests(identity: ReplicaIdentity, replication_id: bytes, next_offset: int
         requests.append([b"REPLCONF", b"ip-address", identity.announced_host.encode()])
     if identity.primary_id:
         requests.append([b"REPLCONF", b"primary-id", identity.primary_id.encode()])
-    requests.append([b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", RECEIPT_REFERENCES])
+    requests.append([b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"])
     requests.append([b"REPLCONF", b"version", VALKEY_VERSION])
     requests.append([b"PSYNC", replication_id, b"%d" % next_offset, *([purpose] if purpose else [])])
     return requests

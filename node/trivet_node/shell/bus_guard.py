@@ -5,9 +5,9 @@
     only a password    prove masterauth, or a password of the user `default`   on loopback
     neither            be on loopback, unless protected-mode is off
 
-A running cluster gets its password node by node, and release 0.10 does not prove one. So a member that has never proven
-anything is admitted by its ID, which a stranger does not know. Its first proof ends that for good. A required
-cluster-secret is demanded of every member.
+A running cluster gets its password node by node. So a member that has never proven anything is admitted by its ID,
+which a stranger does not know. Its first proof ends that for good. A required cluster-secret is demanded of every
+member.
 
 A link that has proven a password stays open when the password changes, as a client stays logged in.
 """
@@ -89,10 +89,7 @@ class BusGuard:
         if self._terms.needs_secret:
             return f"{problem}. All nodes need the same cluster-secret"
         if self._terms.needs_password:
-            return (
-                f"{problem}. All nodes need the same password, or else the same cluster-secret. "
-                "To admit a new node of release 0.10, set cluster-secret-required no"
-            )
+            return f"{problem}. All nodes need the same password, or else the same cluster-secret"
         return "this node is in protected mode. Give all nodes the same password, or set protected-mode no"
 
     def _node_at(self, link: BusLink) -> ClusterNode | None:

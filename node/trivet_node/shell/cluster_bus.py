@@ -12,7 +12,6 @@ from typing import Final, final
 
 from trivet_node.cluster.config_file import ConfigFileError, encode_config
 from trivet_node.cluster.effects import (
-    AskRelease,
     Connect,
     Disconnect,
     Effect,
@@ -93,7 +92,7 @@ class AcceptLater:
 
 
 # What needs a task of its own.
-SlowWork = Connect | AskRelease | AcceptLater
+SlowWork = Connect | AcceptLater
 
 
 @final
@@ -186,7 +185,7 @@ class ClusterBus(ClusterBusControl):
             self._save(effect.durably)
         elif isinstance(effect, ResetTimer):
             self._reset_timer()
-        elif isinstance(effect, (Connect, AskRelease)) and self._start_task is not None:
+        elif isinstance(effect, Connect) and self._start_task is not None:
             self._start_task(effect)
 
     def apply_secrets(self) -> None:

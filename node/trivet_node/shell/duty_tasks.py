@@ -5,23 +5,16 @@ import socket
 from functools import partial
 from typing import Final
 
-from trivet_node.cluster.effects import AskRelease, Connect, LinkDown, ReleaseKnown
+from trivet_node.cluster.effects import Connect, LinkDown
 from trivet_node.config.settings import Config
-from trivet_node.replication.handshake import auth_arguments
-from trivet_node.shell.cluster_bus import AcceptLater, ClusterBus, SlowWork
+from trivet_node.shell.cluster_bus import ClusterBus, SlowWork
 from trivet_node.shell.cron import Cron
 from trivet_node.shell.other_tasks import Duty
 from trivet_node.shell.tls import NodeTls
-from trivet_wire.connection import Connection
 from trivet_wire.host.host import Host
-from trivet_wire.host.streams import Stream
-from trivet_wire.reply_parsing import info_fields
-from trivet_wire.version import release_refusal
 
 # The pause after an error, such as too many open files.
 _ACCEPT_RETRY_S: Final = 0.1
-# The messages of the node that is asked wait this long at most.
-_INFO_TIMEOUT_S: Final = 1.0
 
 
 async def wait_for_duty(host: Host, duty: Duty) -> None:
@@ -74,11 +67,9 @@ class BusTasks:
     async def _do(self, work: SlowWork) -> None:
         if isinstance(work, Connect):
             await self._connect(work)
-        elif isinstance(work, AcceptLater):
+        else:
             await self._host.sleep(_ACCEPT_RETRY_S)
             self._bus.resume_accepting(work.descriptor)
-        else:
-            self._bus.handle_event(ReleaseKnown(work, release_refusal(await self._ask_info(work))))
 
     async def _connect(self, effect: Connect) -> None:
         bus = self._bus
@@ -97,27 +88,3 @@ class BusTasks:
         bus.attempts.pop(effect.link, None)
         if sock is not None:
             bus.connected(effect.link, sock)
-
-    async def _ask_info(self, effect: AskRelease) -> dict[str, str]:
-        """Return the fields of another node's INFO server; none if it does not tell them, so that it is admitted.
-
-        A refusal would split a cluster of 0.10 during its upgrade, because replication needs no right to run INFO.
-        """
-        host, config, address = self._host, self._config, effect.address
-        # A password that replicas send only with TLS must not go out without it.
-        may_log_in = effect.is_member and (config.tls_cluster or not config.tls_replication)
-        try:
-            with host.fail_after(_INFO_TIMEOUT_S):
-                sock = await host.connect(address.host, address.port, self._tls.for_cluster(), config.bind_source_addr)
-                async with Stream(host, sock) as stream:
-                    connection = Connection(stream)
-                    if may_log_in and config.masterauth:
-                        await connection.call("AUTH", *auth_arguments(config.masteruser, config.masterauth))
-                    reply = await connection.call("INFO", "server")
-        except Exception as error:
-            reply = error
-        if isinstance(reply, bytes):
-            return info_fields(reply)
-        unknown = f"The node at {address} does not tell its release ({str(reply) or 'no answer'})"
-        host.log("notice", f"{unknown}, and is admitted. Check that it runs 0.10 or later")
-        return {}

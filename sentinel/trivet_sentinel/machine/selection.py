@@ -39,7 +39,7 @@ OBSTACLES: Final = (
     Rule("primary", lambda _, g, n: n is g.primary and (n.role != "slave" or bool(g.cluster)), Copy.NONE, "leads"),
     Rule("silent", _is_silent, Copy.NONE, "does not answer"),
     Rule("priority", lambda _s, _g, n: not successors.is_permitted(n), Copy.NONE, "has replica-priority 0"),
-    Rule("release", lambda _s, _g, n: n.release_refusal is not None, Copy.NONE, "runs a Trivet older than 0.10"),
+    Rule("release", lambda _s, _g, n: n.release_refusal is not None, Copy.NONE, "runs a Trivet older than 0.11"),
     Rule("other-shard", shards.belongs_elsewhere, Copy.NONE, "belongs to another shard"),
     Rule("no-info", _has_old_info, Copy.NONE, "has not answered INFO lately"),
 )

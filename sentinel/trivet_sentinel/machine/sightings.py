@@ -87,8 +87,7 @@ def _lag_limit_ms(group: Group) -> int:
 
 def note_primary(sentinel: Sentinel, group: Group, fields: dict[str, str]) -> None:
     """Call this with the fields of an INFO in which the primary has that role."""
-    # Nodes of release 0.10 give sentinels only the first name.
-    primary, told = group.primary, fields.get("written_offset") or fields.get("last_write_offset", "")
+    primary, told = group.primary, fields.get("last_write_offset", "")
     counters = tuple(fields[name] for name in _COUNTERS) if all(name in fields for name in _COUNTERS) else ()
     if told.isdecimal():
         end = int(told)

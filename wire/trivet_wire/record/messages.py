@@ -13,7 +13,7 @@ from trivet_wire.json_messages import convert, load
 
 PUSH: Final = b"record"
 VOTERS_MIN: Final = 3
-_OPTIONAL: Final = ("decided", "accepted", "proposal", "is_cluster_synchronous")
+_OPTIONAL: Final = ("decided", "accepted", "proposal")
 
 _T = TypeVar("_T")
 
@@ -90,7 +90,7 @@ class Report:
     wanted_voters: tuple[str, ...] = ()
     # The sentinel regards the receiver as the group's primary.
     is_to_primary: bool = False
-    # A shard of the group's cluster has members. Sentinels of release 0.10 do not send this field.
+    # A shard of the group's cluster has members.
     is_cluster_synchronous: bool = False
 
 

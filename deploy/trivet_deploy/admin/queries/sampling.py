@@ -39,7 +39,6 @@ from trivet_wire.places import Place, place_of
 from trivet_wire.reply_parsing import as_dict, info_fields
 from trivet_wire.reply_reader import checked
 from trivet_wire.units import MS_PER_S, US_PER_MS
-from trivet_wire.version import release_of
 
 _NODE_REQUESTS: Final = (
     ("INFO", "everything"),
@@ -172,7 +171,7 @@ async def _ask_node_fully(server: ServerConnection) -> NodeSample:
         unheard=_unheard_nodes(node, known),
         durations={} if isinstance(latency, ErrorReply) else _durations(latency),
         settings={} if isinstance(settings, ErrorReply) else pairs(settings),
-        has_open_bus=bool(known) and not isinstance(access, ErrorReply) and _has_open_bus(as_dict(access), fields),
+        has_open_bus=bool(known) and not isinstance(access, ErrorReply) and _has_open_bus(as_dict(access)),
         users={} if isinstance(users, ErrorReply) else dict(map(_user_digest, users)),
     )
 
@@ -196,11 +195,10 @@ def _unheard_nodes(node: ServerSample, known: Sequence[NodeView]) -> frozenset[A
     return frozenset([*peers, *(Address(link["ip"], int(link["port"])) for link in silent)])
 
 
-def _has_open_bus(settings: dict[bytes, bytes], info: Mapping[str, str]) -> bool:
+def _has_open_bus(settings: dict[bytes, bytes]) -> bool:
     has_password = bool(settings.get(b"requirepass") or settings.get(b"masterauth"))
-    has_secret = settings.get(b"cluster-secret") or settings.get(b"cluster-secret-previous")
-    # From release 0.11 on, the password stands in for a secret.
-    needs_secret = (has_secret or release_of(info) >= [0, 11]) and settings.get(b"cluster-secret-required") == b"yes"
+    # The password stands in for a missing secret.
+    needs_secret = settings.get(b"cluster-secret-required") == b"yes"
     needs_tls = settings.get(b"tls-cluster") == b"yes" and settings.get(b"tls-allow-plain") != b"yes"
     return has_password and not needs_secret and not needs_tls
 

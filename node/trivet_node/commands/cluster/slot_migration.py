@@ -192,7 +192,7 @@ def sync_slots(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def _outcome(server: Server, client: Client, name: str, arguments: list[bytes]) -> None:
-    """SYNCSLOTS OUTCOME name start end [start end ...] [target-id]."""
+    """SYNCSLOTS OUTCOME name start end [start end ...] [target-id]. Release 0.11 also asks without the ID."""
     state = cluster_state(server)
     if len(arguments) % 2 == 1 and as_text(arguments.pop()) != state.myself.id:
         # This node has the target's address, for example after the loss of a disk. It knows nothing of the claim.

@@ -5,7 +5,6 @@
     REPLCONF LEASE -1 GIVES-UP ""                        the primary serves no more, and closes the link
 
 None counts for the offset. A replica that is not busy answers with an acknowledgement: see output_commit.py.
-Release 0.10 ignores FOR, BUSY and GIVES-UP, so its leases last for their full time.
 """
 
 from typing import Final

@@ -117,7 +117,7 @@ FAULTS = [
     ("sync-starting", fleet(node(0, info={"sync_state": "starting", "sync_reason": "why"})), "on a:0: why"),
     ("one-copy", fleet(node(0, info=ACTIVE | {"sync_members": "1"})), "only a:0"),
     ("no-member", fleet(node(0, info=ACTIVE)), "b:3 is no member"),
-    ("old-release", fleet(node(0, info={"trivet_version": "0.9.0"})), "runs a Trivet older than 0.10"),
+    ("old-release", fleet(node(0, info={"trivet_version": "0.10.0"})), "runs a Trivet older than 0.11"),
     ("slow-member", fleet(node(0, info={"sync_slow_members": "b:3"})), "replica b:3 is slow"),
     ("cannot-vote", fleet(sentinels="abc", groups=[REFUSED_GROUP], without_quorum=["shard"]), "+replconf on b:3"),
     ("lost-voter", fleet(sentinels="abc", records=[LOST_VOTER] * 3), "old is missing, and the sentinel new has"),

@@ -3,16 +3,12 @@
 import socket
 from pathlib import Path
 
-import pytest
 import trio
 
 from tests.support.cluster_node import OTHER_ID, TestClusterNode
-from trivet_node.cluster.effects import AskRelease
-from trivet_node.config.settings import Config
 from trivet_node.shell.cluster_bus import ClusterBus
 from trivet_node.shell.duty_tasks import BusTasks
 from trivet_node.shell.tls import NodeTls
-from trivet_wire.addresses import Address
 from trivet_wire.connection import encode_request
 from trivet_wire.host.file_lock import FileLock
 from trivet_wire.process.files import DISK
@@ -49,16 +45,3 @@ async def test_subscribers_are_written_to_as_soon_as_a_message_has_come_over_the
             nursery.cancel_scope.cancel()
     nodes_conf.close()
     assert b"".join(written) == b"".join(encode_request(["message", "news", text]) for text in ("one", "two"))
-
-
-@pytest.mark.parametrize("tls_replication", [False, True])
-async def test_the_question_for_a_release_exposes_the_password_no_more_than_replication(tls_replication: bool) -> None:
-    config = Config(masterauth="word", tls_replication=tls_replication)
-    tasks = BusTasks(SystemHost(), None, config, NodeTls(config))
-    [listener] = await trio.open_tcp_listeners(0, host="127.0.0.1")
-    async with listener, trio.open_nursery() as nursery:
-        nursery.start_soon(tasks._ask_info, AskRelease(OTHER_ID, Address(*listener.socket.getsockname()), True))
-        with trio.fail_after(20):
-            async with await listener.accept() as stream:
-                first = await stream.receive_some()
-    assert first == encode_request(["INFO", "server"] if tls_replication else ["AUTH", "word"])

@@ -39,6 +39,5 @@ def parse_message(text: bytes) -> HandshakeMessage:
     """Raises ValueError. Unknown fields are ignored."""
     fields = load(text)
     record = convert(fields.pop("record", None), str)
-    # Release 0.10 omits `former_members` if it is empty.
-    message = convert(fields, HandshakeMessage, optional=("record", "former_members"))
+    message = convert(fields, HandshakeMessage, optional=("record",))
     return attrs.evolve(message, record=parse_record(record) if record else None)
