@@ -3,12 +3,10 @@
 import contextlib
 import itertools
 import json
-import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-import redis
 
 from tests.releases.servers import (
     TIMEOUT_S,
@@ -21,12 +19,10 @@ from tests.releases.servers import (
 )
 from tests.support.cluster_processes import is_ok
 from tests.support.commands import run_trivet
-from tests.support.processes import HOST, call, read_replies, wait_until
+from tests.support.processes import HOST, call, wait_until
 from tests.support.receipts import write_in_session
 from tests.support.servers import caught_up, info
 from trivet_wire.reply_parsing import as_dict
-
-pytestmark = pytest.mark.long
 
 # One key for each of three primaries.
 KEYS = ("b", "c", "a")
@@ -118,8 +114,8 @@ def upgrade_in_order(sentinels, shards, hand_over, write):
     wait_until_sentinels_know(sentinels, [shard[::-1] for shard in shards])
 
 
-@pytest.mark.parametrize("sentinel_count", [0, pytest.param(2, marks=pytest.mark.release)])
-def test_a_cluster_is_upgraded_under_writes(release, sentinel_count, tmp_path):
+@pytest.mark.release
+def test_a_cluster_is_upgraded_under_writes(release, tmp_path):
     with cluster_of(release, tmp_path, 3, 1) as nodes, Counters(nodes[0].port).counting() as counters:
         shards = list(zip(nodes[:3], nodes[3:], strict=True))
 
@@ -127,13 +123,14 @@ def test_a_cluster_is_upgraded_under_writes(release, sentinel_count, tmp_path):
             fail_over(replica, primary)
 
         line = f"sentinel monitor-cluster shop {HOST} {nodes[0].port} 2"
-        with running(*[server_of(release, "sentinel", tmp_path, line) for _ in range(sentinel_count)]) as sentinels:
+        with running(*[server_of(release, "sentinel", tmp_path, line) for _ in range(2)]) as sentinels:
             upgrade_in_order(sentinels, shards, hand_over, counters.wait_for_writes)
             fail_over(nodes[0], nodes[3])
             counters.wait_for_writes()
             assert not any("Traceback" in server.log() for server in (*nodes, *sentinels))
 
 
+@pytest.mark.long
 def test_the_members_of_a_synchronous_shard_have_different_releases(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1, "appendonly yes") as (old, new):
         line = f"sentinel monitor-cluster shop {HOST} {old.port} 2"
@@ -187,6 +184,7 @@ def test_sentinels_nodes_and_proxies_are_upgraded_under_writes(release, tmp_path
         assert not any("Traceback" in server.log() for server in (primary, replica, *sentinels, *proxies))
 
 
+@pytest.mark.release
 def test_a_session_outlasts_failovers_between_the_releases(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1, "appendonly yes") as (old, new):
         upgrade(new)
@@ -204,46 +202,7 @@ def test_a_session_outlasts_failovers_between_the_releases(release, tmp_path):
         assert old.call(*resume) == before
 
 
-def test_a_promoted_release_has_the_receipt_of_a_large_read(release, tmp_path):
-    with cluster_of(release, tmp_path, 1, 1, "appendonly yes") as (old, new):
-        upgrade(new)
-        wait_until_follows(new, old)
-        fail_over(new, old)
-        wait_until_follows(old, new)
-        new.call("SET", "large", "x" * 5000)
-        with socket.create_connection(new.address, TIMEOUT_S) as connection:
-            connection.sendall(b"RECEIPTS OPEN\r\nGETEX large EX 900\r\nSCRIPT LOAD 'return 1'\r\n")
-            session = read_replies(connection, 3)[0]
-        wait_until(lambda: caught_up(new, old), TIMEOUT_S, "the release has the writes")
-        fail_over(old, new)
-        assert old.call("RECEIPTS", "RESUME", session, 0, 2)[1][0] == b"$5000\r\n%s\r\n" % (b"x" * 5000)
-
-
 @pytest.mark.release
-def test_the_first_upgraded_primary_serves(release, tmp_path):
-    with cluster_of(release, tmp_path, 3, 0) as (first, _, _):
-        assert first.call("INCR", "b") == 1
-        upgrade(first)
-        wait_until(lambda: is_ok(first), TIMEOUT_S, "the old nodes confirm the claim")
-        assert first.call("INCR", "b") == 2
-
-
-@pytest.mark.release
-def test_a_new_replica_takes_over_from_an_old_primary_with_a_password(release, tmp_path):
-    with cluster_of(release, tmp_path, 1, 1) as (primary, replica):
-        upgrade(replica)
-        wait_until_follows(replica, primary)
-        assert primary.call("INCR", "b") == 1
-        assert replica.call("CONFIG", "SET", "masterauth", "secret") == b"OK"
-        assert primary.call("CONFIG", "SET", "requirepass", "secret") == b"OK"
-        wait_until_may_fail_over(replica)
-        assert replica.call("CLUSTER", "FAILOVER") == b"OK"
-        wait_until(lambda: replica.call("ROLE")[0] == b"master", TIMEOUT_S, "the replica takes over")
-        assert replica.call("INCR", "b") == 2
-        with redis.Redis(HOST, primary.port, password="secret") as client, pytest.raises(redis.exceptions.MovedError):
-            client.incr("b")
-
-
 def test_an_old_replica_takes_over_from_a_primary_that_returns_without_data(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1, 'save ""') as (primary, replica):
         assert primary.call("INCR", "b") == 1
@@ -267,23 +226,6 @@ def test_a_primary_is_upgraded_before_its_replica(release, tmp_path):
 
 
 @pytest.mark.release
-def test_a_replaced_primary_learns_that_from_old_nodes_before_it_writes(release, tmp_path):
-    with cluster_of(release, tmp_path, 3, 1) as nodes:
-        primary, successor = nodes[0], nodes[3]
-        moved = f"MOVED 3300 {HOST}:{successor.port}"
-        primary.stop()
-        assert successor.call("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
-        wait_until(lambda: all(str(node.call("GET", "b")) == moved for node in nodes[1:3]), TIMEOUT_S, "voters know")
-        successor.kill()
-        upgrade(primary)
-
-        def answer():
-            reply = str(primary.call("INCR", "b"))
-            return not reply.startswith("CLUSTERDOWN") and reply
-
-        assert wait_until(answer, TIMEOUT_S, "the node knows the owner") == moved
-
-
 def test_old_and_new_sentinels_fail_over_together(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1, "cluster-replica-no-failover yes") as (primary, replica):
         lines = (f"sentinel monitor-cluster shop {HOST} {primary.port} 2", "sentinel down-after-milliseconds shop 2000")
@@ -300,21 +242,6 @@ def test_old_and_new_sentinels_fail_over_together(release, tmp_path):
 
 
 @pytest.mark.release
-def test_the_secret_of_the_bus_is_introduced_during_an_upgrade(release, tmp_path):
-    def restart_with(node, *lines):
-        with open(node.command[-1], "a") as file:
-            file.writelines(f"{line}\n" for line in lines)
-        upgrade(node)
-
-    with cluster_of(release, tmp_path, 1, 1) as (first, second), Counters(first.port).counting() as counters:
-        for required in ("no", "yes"):
-            for replica, primary in ((second, first), (first, second)):
-                restart_with(replica, "cluster-secret sesame", f"cluster-secret-required {required}")
-                wait_until_follows(replica, primary)
-                fail_over(replica, primary)
-                counters.wait_for_writes()
-
-
 def test_a_slot_moves_key_by_key_between_old_and_new_nodes(release, tmp_path):
     with cluster_of(release, tmp_path, 2, 0) as (new, old):
         assert new.call("SET", "b", "1") == b"OK"

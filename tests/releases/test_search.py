@@ -6,13 +6,12 @@ from tests.releases.servers import TIMEOUT_S, cluster_of, upgrade
 from tests.support.cluster_processes import is_ok
 from tests.support.processes import wait_until
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 CREATE = ("FT.CREATE", "books", "SCHEMA", "year", "NUMERIC")
 CURSOR = "FT.AGGREGATE books * SORTBY 1 @year APPLY @year*2 AS n WITHCURSOR COUNT 2"
 
 
-@pytest.mark.release
 def test_cursors_work_on_each_node_while_one_has_the_last_release(release, tmp_path):
     with cluster_of(release, tmp_path, 2, 0) as (first, second):
         upgrade(first)

@@ -14,7 +14,7 @@ from tests.support.servers import info
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import ErrorReply
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 
 def command_forms(server):
@@ -23,7 +23,6 @@ def command_forms(server):
     return {(name, count) for name, arity, *_ in rows for count in ([arity] if arity > 0 else range(-arity, 21))}
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(("kind", "config"), [("node", ["CONFIG"]), ("sentinel", ["SENTINEL", "CONFIG"])])
 def test_commands_settings_and_info_fields(release, tmp_path, kind, config):
     with running(server_of(release, kind, tmp_path), server_of(CHECKOUT, kind, tmp_path)) as (old, new):

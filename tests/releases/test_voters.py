@@ -7,7 +7,7 @@ import pytest
 from tests.releases.servers import server_of, upgrade
 from tests.support.voters import VotedShard, wait_for_count
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 
 def start_old(release, directory, *lines):
