@@ -89,24 +89,37 @@ INTERPRETED = [
     "node/trivet_node/server/synchronous/state_file.py",
     "sentinel/trivet_proxy/machine/primary.py",
 ]
-# A node spends most of its time in these modules, so they get -O2. The others mostly call functions, and get -O1, which
-# compiles in half the time. The modules of each list share a unit, so that the C compiler can inline their calls.
+# A node spends most of its time in these modules, so they get -O2. The modules of each list share a unit, so that the C
+# compiler can inline their calls.
 HOT = [
     [
-        *(f"wire/trivet_wire/{name}.py" for name in ("decimals", "glob", "replies", "requests", "slots")),
-        "wire/trivet_wire/commands/arguments.py",
-        *(f"node/trivet_node/{name}.py" for name in ("command", "engine", "clients/client", "shell/reactor")),
-        *(f"node/trivet_node/keyspace/{name}.py" for name in ("entries", "expiry", "key_table", "keyspace")),
-        *(f"node/trivet_node/keyspace/{name}.py" for name in ("prefetch", "segments")),
+        *(f"wire/trivet_wire/{name}.py" for name in ("process/clock", "replies", "requests", "slots")),
+        *(f"node/trivet_node/{name}.py" for name in ("command", "engine", "clients/client", "clients/memory")),
+        *(f"node/trivet_node/{name}.py" for name in ("shell/reactor", "system/clock", "system/other_tasks")),
+        *(f"node/trivet_node/metrics/{name}.py" for name in ("clock", "histogram", "stopwatch")),
+        *(f"node/trivet_node/server/{name}.py" for name in ("checks", "output", "propagation", "state")),
+        *(f"node/trivet_node/server/{name}.py" for name in ("execution/execute", "monitoring/latency")),
+        "node/trivet_node/replication/propagation.py",
+    ],
+    [
+        *(f"node/trivet_node/keyspace/{name}.py" for name in ("entries", "eviction", "expiry", "key_table")),
+        *(f"node/trivet_node/keyspace/{name}.py" for name in ("keyspace", "prefetch", "segments")),
         *(f"node/trivet_node/values/{name}.py" for name in ("allocation", "hashing", "strings")),
-        "node/trivet_node/server/execution/execute.py",
-        "node/trivet_node/commands/strings/get_set.py",
+        *(f"node/trivet_node/commands/{name}.py" for name in ("arguments", "strings/get_set")),
     ],
     [
         *(f"node/trivet_node/values/{name}.py" for name in ("bucket_packs", "buckets", "doubles", "hyperloglog")),
         *(f"node/trivet_node/values/{name}.py" for name in ("listpack", "packed", "ranked_blocks", "score_table")),
         *(f"node/trivet_node/persistence/{name}.py" for name in ("crc64", "lzf", "rdb_sink", "rdb_source")),
+        *(f"wire/trivet_wire/{name}.py" for name in ("decimals", "glob")),
     ],
+]
+# The other modules mostly call functions, and get -O1. Without these passes of gcc, they compile in three quarters of
+# the time, which is less than half of that of -O2. With -Og or -O0, even the sum of two integers would be a call.
+SKIPPED_PASSES = [
+    *(f"-fno-tree-{name}" for name in ("bit-ccp", "dominator-opts", "dse", "fre", "loop-optimize", "pta")),
+    *(f"-fno-{name}" for name in ("dse", "forward-propagate", "inline-functions-called-once", "move-loop-invariants")),
+    "-fira-region=one",
 ]
 # Larger units need more memory, and leave processors idle at the end. Each unit costs 0.2 seconds for the headers.
 UNIT_BYTES = 2_000_000
@@ -121,7 +134,7 @@ RUNS_ONCE = """
 """
 # Only the library's own table exports functions, so calls within it need no indirection. Looking for warnings in the
 # generated code would take a third of the time.
-QUICKER = ["-fvisibility=hidden", "-fno-plt", "-Wno-all"]
+QUICKER = ["-fvisibility=hidden", "-fno-plt", "-Wno-all", "-pipe"]
 # On ARM, gcc and clang would round `a * b + c` once, and so get other last digits than Python and x86, which round it
 # twice. A `char` would have no sign there.
 SAME_ON_ALL_PROCESSORS = ["-ffp-contract=off", "-fsigned-char"]
@@ -157,23 +170,21 @@ class CompiledBuild(build_ext):
     """Builds the library, and for each module a small extension that only imports the module from the library."""
 
     def build_extensions(self) -> None:
-        library, *importers = self.extensions
-        self._units = list(write_units(library, Path(self.build_temp, "units")))
-        self._importers = importers
-        self._gcc_version = gcc_version(self.compiler.compiler_so)
-        if self._gcc_version:
+        self._library, *self._importers = self.extensions
+        self._units = list(write_units(self._library, Path(self.build_temp, "units")))
+        gcc = gcc_version(self.compiler.compiler_so)
+        if gcc:
             self._precompile_python_header()
         # Only gcc 10 and later can leave alone what the training has not run.
-        if not IS_TUNED or self._gcc_version < 10:
-            self._build("compiling C", [], [])
+        if not IS_TUNED or gcc < 10:
+            self._build("compiling C", ["-O2"], ["-O1", *(SKIPPED_PASSES if gcc else [])], [])
             return
-        self._build("compiling C with counters", COUNTING, ["-fprofile-generate"])
+        self._build("compiling C with counters", COUNTING, COUNTING, ["-fprofile-generate"])
         PROGRESS.write_text("training")
         self._train()
-        self._build("compiling C with the profile", USING_PROFILE, AT_LINK_TIME)
-        Path(self.build_lib, "trivet_wire/tuned.txt").write_text(
-            f"Compiled by gcc {self._gcc_version} with a profile.\n"
-        )
+        self._build("compiling C with the profile", USING_PROFILE, USING_PROFILE, AT_LINK_TIME)
+        note = f"Compiled by gcc {gcc} with a profile.\n"
+        Path(self.build_lib, "trivet_wire/tuned.txt").write_text(note)
 
     def _precompile_python_header(self) -> None:
         """Reading Python.h is most of the work for a small extension. gcc takes Python.h.gch instead."""
@@ -186,11 +197,11 @@ class CompiledBuild(build_ext):
         for importer in self._importers:
             importer.include_dirs = [str(folder)]
 
-    def _build(self, step: str, options: list[str], link_options: list[str]) -> None:
-        library = self.extensions[0]
+    def _build(self, step: str, hot_options: list[str], other_options: list[str], link_options: list[str]) -> None:
+        library = self._library
 
-        def compile_unit(source: Path, level: str) -> str:
-            arguments = [*library.extra_compile_args, level, *options]
+        def compile_unit(source: Path, is_hot: bool) -> str:
+            arguments = [*library.extra_compile_args, *(hot_options if is_hot else other_options)]
             [made] = self.compiler.compile([str(source)], include_dirs=library.include_dirs, extra_postargs=arguments)
             return made
 
@@ -222,35 +233,32 @@ class CompiledBuild(build_ext):
         subprocess.run([sys.executable, *TRAINING], cwd=TUNING, env=os.environ | variables, check=True)
 
 
-def write_units(library: Extension, folder: Path) -> Iterator[tuple[Path, str]]:
-    """Yield C files that together include all sources of the library, each with its level of optimization.
+def write_units(library: Extension, folder: Path) -> Iterator[tuple[Path, bool]]:
+    """Yield C files that together include all sources of the library, and whether each is hot.
 
-    The slowest come first, so that all processors are busy until the end.
+    The hot ones take longest, and so come first. The first also gets mypyc's runtime, which includes its own headers.
     """
     generated = {Path(each).stem: Path(each) for each in library.sources if Path(each).name.startswith("__native_")}
     runtime = [Path(each) for each in library.sources if Path(each).stem not in generated]
-    tables = generated.pop(f"__native_{LIBRARY}")
     hot = [[generated.pop(name) for name in sorted(map(c_name, files(each))) if name in generated] for each in HOT]
     others: list[list[Path]] = [[]]
     for path in generated.values():
         if sum(each.stat().st_size for each in others[-1]) > UNIT_BYTES:
             others.append([])
         others[-1].append(path)
-    units = [(runtime + hot[0], "-O2"), *((each, "-O2") for each in hot[1:]), *((each, "-O1") for each in others)]
+    hot[0] += runtime
     folder.mkdir(parents=True, exist_ok=True)
-    for number, (paths, level) in enumerate(unit for unit in [*units, ([tables], "-O0")] if unit[0]):
-        top_levels = [
-            name for path in paths for name in re.findall(r"char (\w+__top_level__)", path.read_text("utf-8"))
-        ]
+    for number, paths in enumerate(filter(None, hot + others)):
+        code = "".join(path.read_text("utf-8") for path in paths)
         lines = [
             *(f'#include "{path.resolve()}"' for path in paths if path in runtime),
             f"#include <__native_internal_{LIBRARY}.h>",
             RUNS_ONCE,
-            *(f"RUNS_ONCE({name})" for name in top_levels),
+            *(f"RUNS_ONCE({name})" for name in re.findall(r"char (\w+__top_level__)", code)),
             *(f'#include "{path.resolve()}"' for path in paths if path not in runtime),
         ]
         (folder / f"{number}.c").write_text("\n".join([*lines, ""]), "utf-8")
-        yield folder / f"{number}.c", level
+        yield folder / f"{number}.c", paths in hot
 
 
 def c_name(path: str) -> str:

@@ -50,9 +50,20 @@ rm -rf build/lib* build/bdist* build/tuning build/progress $wheels
 started=$(date +%s)
 show_progress &
 progress=$!
+# mypyc uses one processor, so the dependencies are fetched meanwhile. The image has no pip: it installs the other wheels
+# with pip's wheel. crcmod comes as source. Without --use-pep517, an older pip needs the package `wheel` to build it.
+requirements=$("$python" -c 'import tomllib
+settings = tomllib.load(open("pyproject.toml", "rb"))
+extras = settings["project"]["optional-dependencies"]
+print(*settings["tool"]["trivet"]["dependencies"], *extras["bounds"], *extras["search"])')
+# pip would spend seconds on the bytecode of what it installs only for a build.
+export PIP_COMPILE=0
+"$python" -m pip wheel --quiet --use-pep517 --wheel-dir $wheels $requirements pip &
+dependencies=$!
 status=0
 TRIVET_COMPILED=1 "$python" -m pip wheel --quiet --no-deps --wheel-dir $wheels . || status=$?
 kill $progress
+wait $dependencies || status=$?
 [ $status = 0 ] || exit $status
 echo "Compiled in $(($(date +%s) - started)) seconds: $(ls $wheels/trivet-*.whl)"
 if "$python" -m zipfile --list $wheels/trivet-*.whl | grep -F trivet_wire/tuned.txt >/dev/null; then
@@ -60,7 +71,4 @@ if "$python" -m zipfile --list $wheels/trivet-*.whl | grep -F trivet_wire/tuned.
 elif [ "$tuned" = 1 ]; then
     echo "Tuning needs Linux with gcc 10 or later. This build is compiled, but not tuned." >&2
 fi
-# The image has no pip: it installs the other wheels with pip's wheel.
-# crcmod comes as source. Without --use-pep517, an older pip builds it only where the package `wheel` is installed.
-"$python" -m pip wheel --quiet --use-pep517 --wheel-dir $wheels "$(ls $wheels/trivet-*.whl)[search]" pip
 echo "$fingerprint" >$wheels/complete

@@ -23,14 +23,17 @@ build-backend = "setuptools.build_meta"
 name = "trivet"
 version = "0"
 dependencies = ["crcmod"]
-optional-dependencies.search = []
+optional-dependencies = { bounds = [], search = [] }
+
+[tool.trivet]
+dependencies = ["crcmod"]
 
 [tool.setuptools.packages.find]
 where = ["node"]
 """
 # A Python whose pip stays in one step of the build, until its input ends.
 BUILDING_PYTHON = """#!/bin/sh
-[ "$1" = -m ] || exit 0
+[ "$5" = --no-deps ] || exit 0
 printf 'compiling C: 1 of 3 parts done' >build/progress
 read -r line
 """
