@@ -190,7 +190,7 @@ def test_a_required_secret_excuses_no_member_even_if_it_is_the_password(hosts):
 def test_a_sentinel_serves_another_machine_only_with_a_password(hosts):
     a, b = hosts
     lines = ["sentinel monitor m 127.0.0.1 7001 1", "sentinel auth-pass m word"]
-    sentinel = Server(a, 26379, kind="sentinel", lines=lines, version=install(RELEASES[-1]))
+    sentinel = Server(a, 26379, kind="sentinel", lines=lines, version=install("0.10"))
     sentinel.stop()
     assert "sentinel myid" in (sentinel.folder / "conf").read_text()
     sentinel.start()
