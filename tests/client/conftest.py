@@ -2,7 +2,6 @@
 
 import functools
 import time
-import zlib
 from contextlib import ExitStack, asynccontextmanager
 
 import anyio
@@ -11,37 +10,32 @@ import pytest
 from tests.support.clusters import KINDS, steady_cluster
 from tests.support.processes import require_redis_server
 from tests.support.servers import STARTERS, running_servers
-from tests.support.shells import SHELLS, Entered, Shell, collected_errors, run_in_shell
+from tests.support.shells import Entered, Shell, collected_errors, run_in_shell
 from tests.support.systems import IS_WINDOWS
 
-# A test is quick against Trivet, on asyncio or on the blocking shell. Its further cases get these markers.
-MARKERS = {"redis": pytest.mark.long, "trio": pytest.mark.long, "uvloop": pytest.mark.release}
-# These fixtures pair each of their cases with a shell, and set the markers themselves.
+# The shells of a test, and the markers of their cases.
+USUAL_SHELLS = {"asyncio": (), "sync": pytest.mark.long, "trio": pytest.mark.release}
+# The same for the shells that the marker `shells` names.
+NAMED_SHELLS = USUAL_SHELLS | {"trio": pytest.mark.long, "uvloop": pytest.mark.release}
+# The conftest.py of these fixtures pairs each of their cases with one shell.
 PAIRING_FIXTURES = {"check", "store"}
 
 
-def marked(names):
-    return [pytest.param(name, marks=MARKERS.get(name, ())) for name in names]
+def marked(kinds):
+    """Real Redis is for a release. A test that chooses its kind of server itself keeps its tier."""
+    return [pytest.param(kind, marks=pytest.mark.release if kind == "redis" else ()) for kind in kinds]
 
 
 def pytest_generate_tests(metafunc):
-    if "shell" in metafunc.fixturenames:
-        marker = metafunc.definition.get_closest_marker("shells")
-        names = [name for name in SHELLS if not marker or name.replace("uvloop", "asyncio") in marker.args]
-        keeps_all = len(names) == 1 or PAIRING_FIXTURES.intersection(metafunc.fixturenames)
-        metafunc.parametrize("shell", names if keeps_all else marked(names), indirect=True)
+    if "shell" not in metafunc.fixturenames or PAIRING_FIXTURES.intersection(metafunc.fixturenames):
+        return
+    shells = USUAL_SHELLS
+    if marker := metafunc.definition.get_closest_marker("shells"):
+        shells = {name: NAMED_SHELLS[name] if len(marker.args) > 1 else () for name in marker.args}
+    metafunc.parametrize("shell", [pytest.param(name, marks=marks) for name, marks in shells.items()], indirect=True)
 
 
 def pytest_itemcollected(item):
-    cases = item.callspec.params if hasattr(item, "callspec") else {}
-    # The gate has the same test against Redis on the other shells.
-    later = {"trio": "release", "uvloop": "nightly"}.get(cases.get("shell"))
-    if later and "redis" in map(cases.get, ("cluster", "own_cluster", "shared_server")):
-        item.add_marker(later)
-    # The blocking client is generated from the async one, so the quick tier runs each test on only one of the two.
-    postponed = ("asyncio", "sync")[zlib.crc32(item.originalname.encode()) % 2]
-    if cases.get("shell") == postponed and not any(map(item.get_closest_marker, ("shells", "release"))):
-        item.add_marker(pytest.mark.long)
     run_in_shell(item)
 
 

@@ -14,7 +14,7 @@ from tests.support.servers import running_servers
 from trivet_client.core.link import Link
 from trivet_client.shells import shell as shells
 
-pytestmark = [pytest.mark.long, pytest.mark.shells("asyncio", "trio"), pytest.mark.unix("a server with TLS")]
+pytestmark = [pytest.mark.long, pytest.mark.shells("asyncio", "trio", "uvloop"), pytest.mark.unix("a server with TLS")]
 VALUE = b"x" * 50_000
 
 

@@ -12,10 +12,9 @@ from tests.support.client_checks import blocked_clients, eventually
 from tests.support.processes import run_program
 from trivet_client import ClusterClient, ConnectionLost, sync
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.shells("asyncio", "sync", "trio", "uvloop")]
 
 
-@pytest.mark.release(but_every=2)
 async def test_each_of_many_callers_gets_its_own_reply(shell, client):
     count = 100 if shell.name == "sync" else 2000
 
@@ -28,7 +27,6 @@ async def test_each_of_many_callers_gets_its_own_reply(shell, client):
     assert await client.dbsize() == count
 
 
-@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize(("count", "limit"), [(100, 1024), (6, 3)])
 async def test_blocked_callers_do_not_keep_out_the_one_who_serves_them(shell, server, count, limit):
     popped = []
@@ -47,7 +45,7 @@ async def test_blocked_callers_do_not_keep_out_the_one_who_serves_them(shell, se
     assert sorted(popped) == list(range(count))
 
 
-@pytest.mark.shells("trio", "asyncio")
+@pytest.mark.shells("trio", "asyncio", "uvloop")
 async def test_a_cancelled_pop_takes_nothing(shell, server):
     async with shell.Client(*server.address) as client:
         async with anyio.create_task_group() as tasks:
@@ -59,7 +57,7 @@ async def test_a_cancelled_pop_takes_nothing(shell, server):
         assert await client.llen("jobs") == 1
 
 
-@pytest.mark.shells("trio", "asyncio")
+@pytest.mark.shells("trio", "asyncio", "uvloop")
 async def test_cancellations_never_mix_replies(client):
     rng = random.Random(1)
 
@@ -74,7 +72,7 @@ async def test_cancellations_never_mix_replies(client):
             tasks.start_soon(echo, name)
 
 
-@pytest.mark.shells("trio", "asyncio")
+@pytest.mark.shells("trio", "asyncio", "uvloop")
 async def test_a_connection_drops_the_reply_of_a_cancelled_call(client):
     async with client.connection("jobs") as connection:
         with anyio.move_on_after(0.01):
@@ -94,7 +92,7 @@ async def test_closing_ends_a_blocked_call(shell, server):
             await client.blpop("jobs")
 
 
-@pytest.mark.shells("asyncio", "sync")
+@pytest.mark.shells("asyncio", "sync", "uvloop")
 async def test_a_client_connects_when_needed_and_closes_when_forgotten(shell, server):
     def is_connected():
         return b"name=lazy" in server.call("CLIENT", "LIST")
@@ -166,7 +164,7 @@ def test_a_forked_child_does_not_unsubscribe_its_parent(redis_server):
     assert run_program(program, *redis_server.address) == "2\nb'1' b'2' 0"
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize("receiver", ["caller", "another thread"])
 @pytest.mark.unix("signals")
 def test_the_blocking_client_works_after_ctrl_c_at_any_moment(own_redis_server, receiver):

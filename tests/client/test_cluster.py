@@ -149,7 +149,6 @@ async def test_keys_of_several_slots(client):
     assert await client.delete_nonatomic(*values) == 48
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.long
 async def test_scanning_finds_every_key_of_every_shard(client):
     await client.mset_nonatomic({f"scan:{number}": 1 for number in range(1000)} | {"other": 1})

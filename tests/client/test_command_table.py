@@ -69,7 +69,6 @@ def keys(table: CommandTable, arguments: list[bytes]) -> list[bytes]:
     return [arguments[position] for position in table.info(arguments).key_positions(arguments)]
 
 
-@pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("line", COMMANDS)
 def test_keys_are_those_that_the_server_names(line: str, table: CommandTable, redis_server: ServerProcess) -> None:
     arguments = split(line)

@@ -19,7 +19,7 @@ from tests.support.servers import STARTERS, running_servers
 from tests.support.tcp_proxy import Break, TcpProxy, unchanged
 from trivet_client import Address, AuthenticationError, ClusterUnavailable, Options, ServerError
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.shells("asyncio", "sync", "trio", "uvloop")]
 
 PASSWORD = "s3cr3t/@:?#%+ ü"
 
@@ -64,7 +64,6 @@ async def test_a_unix_socket(shell, secure):
         assert secure.path.encode() in await client.execute("CLIENT", "INFO")
 
 
-@pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("remap", [None, lambda it: ("localhost", it.port)])
 @pytest.mark.unix("a server with TLS")
 async def test_tls(shell, secure, remap):

@@ -64,7 +64,7 @@ async def test_errors_name_the_cause_and_no_secret(shell, steady_clock, server, 
     assert "s3cr3t" not in f"{caught.value} {caplog.text}"
 
 
-@pytest.mark.shells("trio", "asyncio")
+@pytest.mark.shells("trio", "asyncio", "uvloop")
 async def test_the_end_of_the_client_cancels_an_async_function(shell, server):
     ended = anyio.Event()
 

@@ -1,4 +1,4 @@
-"""A thousand real threads on Redis. tests/simulation/client/test_crowds.py has the same calls under faults."""
+"""A thousand real threads on Redis. tests/simulation/client/test_crowds.py has all kinds of calls, under faults."""
 
 import threading
 
@@ -16,8 +16,8 @@ SHELL = Shell("sync")
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("name", KINDS)
+# A recipe that waits for a replica, a call that borrows a connection, and a subscription.
+@pytest.mark.parametrize("name", ["enqueue", "watch", "subscription"])
 def test_threads_share_their_connections(shared_cluster, monkeypatch, name):
     def run_together(shell, job, run=BlockingShell.run):
         if not has_begun.is_set():

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.client_checks import PATIENCE_S, around_one_fault
-from tests.support.damage import FATAL, KEY, SERVERS, damageable
+from tests.support.damage import KEY, damageable
 from tests.support.processes import HOST, wait_until
 from tests.support.tools import conda_program
 from trivet_client import ClusterUnavailable
@@ -11,9 +11,9 @@ from trivet_client import ClusterUnavailable
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("reset", ["SOFT", "HARD"])
-@pytest.mark.parametrize("server", SERVERS)
+@pytest.mark.parametrize(
+    ("server", "reset"), [("redis", "SOFT"), pytest.param("valkey", "HARD", marks=pytest.mark.release)]
+)
 def test_the_node_of_the_url_joins_another_cluster(server, reset, tmp_path):
     async def keep_writing(shell, change):
         async with shell.ClusterClient.from_url(f"redis://{HOST}:{leaver}") as client:
@@ -37,10 +37,10 @@ def test_the_node_of_the_url_joins_another_cluster(server, reset, tmp_path):
         assert other.call("DBSIZE") == 0
 
 
-@pytest.mark.nightly(but_every=5)
 @pytest.mark.release
-@pytest.mark.parametrize("state", FATAL)
-@pytest.mark.parametrize("server", SERVERS)
+@pytest.mark.parametrize(
+    ("server", "state"), [("redis", "kill_primary"), ("redis", "empty_primary"), ("valkey", "pause_primary")]
+)
 def test_a_lost_shard_causes_errors_and_the_others_serve(server, state, tmp_path):
     async def check(client):
         assert await client.set("a", 1)

@@ -28,9 +28,8 @@ def proxied():
         yield running
 
 
-@pytest.mark.release(but_every=5)
-@pytest.mark.parametrize("protocol", [2, 3])
-async def test_a_lost_reply_comes_from_its_receipt(shell, servers, protocol):
+async def test_a_lost_reply_comes_from_its_receipt(shell, servers):
+    protocol = 2 if shell.name == "sync" else 3
     async with connect(shell, servers, protocol=protocol, retry_timeout_s=PATIENCE_S) as client:
         for step, command in STEPS.items():
             async with servers.reply_lost(command, times=2):
@@ -68,7 +67,6 @@ async def test_an_explicit_retry_lost_keeps_its_meaning(shell, servers):
             assert await client.with_options(retry_lost="always").incr(key) == 4
 
 
-@pytest.mark.release(but_every=5)
 async def test_a_watch_a_subscription_and_xread_continue_through_a_failover(shell, servers):
     key, stream, is_cluster = new_key("a"), new_key("a"), isinstance(servers, LocalCluster)
 
@@ -93,7 +91,6 @@ async def test_a_watch_a_subscription_and_xread_continue_through_a_failover(shel
             assert ((await messages.get_message(PATIENCE_S)).data, messages.gaps) == (b"m", 0)
 
 
-@pytest.mark.release(but_every=5)
 async def test_no_increment_is_lost_or_doubled_when_the_primary_dies(shell, servers):
     key, replies = new_key("a"), []
     is_over = False

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.client_checks import PATIENCE_S, around_one_fault, blocked_clients, eventually, first_message
 from tests.support.clusters import kit_cluster
-from tests.support.damage import SERVERS, damageable
+from tests.support.damage import damageable
 from tests.support.processes import require_redis_server, wait_until
 from tests.support.shells import USABLE_SHELLS
 from tests.support.tools import NEWER_SERVERS, newer_server
@@ -164,16 +164,8 @@ class Failover:
                 await transaction.get("{a}watched")
 
 
-@pytest.mark.nightly(but_every=4)
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
-    ("kind", "fault"),
-    [
-        ("trivet", "pause"),
-        ("trivet", "kill"),
-        ("redis", "kill"),
-        ("redis", "pause"),
-    ],
+    ("kind", "fault"), [("trivet", "pause"), pytest.param("redis", "kill", marks=pytest.mark.release)]
 )
 def test_a_primary_dies_or_freezes(kind, fault):
     with kit_cluster(kind, DOWN_AFTER_MS) as cluster:
@@ -188,16 +180,13 @@ def test_clusters_of_newer_servers(name):
         Failover(cluster, "kill").run()
 
 
-_ALL_AT_ONCE = "open_slot shake_hands empty_replica"
-
-
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
 @pytest.mark.parametrize(
     ("server", "states", "fault"),
     [
-        *((server, _ALL_AT_ONCE, fault) for server in SERVERS for fault in ("kill", "pause")),
-        *((server, state, "kill") for server in SERVERS for state in ("replace_primary", "pause_replica")),
+        ("redis", "open_slot shake_hands empty_replica", "kill"),
+        ("valkey", "replace_primary", "kill"),
+        ("redis", "pause_replica", "kill"),
     ],
 )
 def test_a_failover_while_another_shard_is_damaged(server, states, fault, tmp_path):

@@ -7,7 +7,7 @@ from tests.support.processes import HOST, free_port
 from tests.support.scripted_server import HELLO, UNKNOWN, Handler, scripted, shards
 from trivet_client import AuthenticationError, ClusterUnavailable, ConnectionLost, ServerError
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.shells("asyncio", "sync", "trio", "uvloop")]
 
 OK = b"+OK\r\n"
 

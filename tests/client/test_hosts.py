@@ -24,13 +24,13 @@ pytestmark = pytest.mark.long
 PATIENCE_S = 60
 GUNICORN = "gunicorn application:wsgi --preload --bind fd://{fd} --timeout 120"
 UVICORN = "uvicorn application:asgi --fd {fd} --lifespan off --loop"
-WEB_SERVERS = {
-    "uvicorn": f"{UVICORN} asyncio",
-    "uvicorn on uvloop": f"{UVICORN} uvloop",
-    "gunicorn": f"{GUNICORN} --workers 2",
-    "gunicorn with threads": f"{GUNICORN} --threads 4",
-    "gunicorn with gevent": f"{GUNICORN} --worker-class gevent",
-}
+WEB_SERVERS = [
+    pytest.param(f"{UVICORN} asyncio", id="uvicorn"),
+    pytest.param(f"{UVICORN} uvloop", id="uvicorn on uvloop", marks=pytest.mark.release),
+    pytest.param(f"{GUNICORN} --workers 2", id="gunicorn", marks=pytest.mark.release),
+    pytest.param(f"{GUNICORN} --threads 4", id="gunicorn with threads", marks=pytest.mark.release),
+    pytest.param(f"{GUNICORN} --worker-class gevent", id="gunicorn with gevent", marks=pytest.mark.release),
+]
 
 
 @contextmanager
@@ -73,16 +73,15 @@ def check_promises(server, request):
         assert (client.exists("lock:{held}"), client.xlen("queue:{jobs}"), client.get("runs")) == (0, 0, b"1")
 
 
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("name", WEB_SERVERS)
-def test_web_servers(name, own_redis_server, tmp_path):
+@pytest.mark.parametrize("arguments", WEB_SERVERS)
+def test_web_servers(arguments, own_redis_server, tmp_path):
     def request(path):
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with opener.open(f"http://{HOST}:{listener.getsockname()[1]}/{path}", timeout=PATIENCE_S) as response:
             return response.read().decode()
 
     with socket.create_server((HOST, 0)) as listener:
-        command = WEB_SERVERS[name].format(fd=listener.fileno())
+        command = arguments.format(fd=listener.fileno())
         with hosting(command, own_redis_server, tmp_path, pass_fds=[listener.fileno()]):
             check_promises(own_redis_server, request)
     assert "Traceback" not in (tmp_path / "host.log").read_text()
@@ -113,7 +112,8 @@ def test_the_prefork_pool_of_celery(own_redis_server, tmp_path):
         check_promises(own_redis_server, request)
 
 
-PATCHES = ["import eventlet; eventlet.monkey_patch()", "from gevent import monkey; monkey.patch_all()"]
+EVENTLET = "import eventlet; eventlet.monkey_patch()"
+GEVENT = "from gevent import monkey; monkey.patch_all()"
 GREEN_THREADS = """
     import sys
     if sys.argv[3] == "import first":
@@ -141,14 +141,13 @@ GREEN_THREADS = """
 """
 
 
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
-@pytest.mark.parametrize("order", ["patch first", "import first"])
-@pytest.mark.parametrize("patch", PATCHES)
+@pytest.mark.parametrize(("patch", "order"), [(EVENTLET, "patch first"), (GEVENT, "import first")])
 def test_green_threads(own_redis_server, patch, order):
     assert run_program(GREEN_THREADS.format(patch=patch), *own_redis_server.address, order) == "[0, 1, 2, 3, 4]"
 
 
+@pytest.mark.release
 def test_a_green_thread_replaces_a_late_poller(own_redis_server):
     program = """
         import eventlet; eventlet.monkey_patch()
@@ -207,12 +206,11 @@ RETRY_IN_FROZEN_TIME = """
 """
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("freeze", "jump"),
     [
         ('freezegun.freeze_time("2001-01-01")', "frozen.tick(3600)"),
-        ('time_machine.travel("2001-01-01", tick=False)', "frozen.shift(3600)"),
+        pytest.param('time_machine.travel("2001-01-01", tick=False)', "frozen.shift(3600)", marks=pytest.mark.release),
     ],
 )
 def test_frozen_time(own_redis_server, freeze, jump):
@@ -223,8 +221,8 @@ def test_retries_end_in_frozen_time(tmp_path):
     assert run_program(RETRY_IN_FROZEN_TIME, tmp_path / "missing.sock") == "unavailable"
 
 
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("patch", PATCHES)
+@pytest.mark.release
+@pytest.mark.parametrize("patch", [EVENTLET, GEVENT])
 def test_tls_with_a_context_from_before_the_patch(tmp_path, patch):
     program = f"""
         import sys

@@ -122,8 +122,6 @@ def bystanders(client, server):
         listening.result()
 
 
-@pytest.mark.nightly(but_every=4)
-@pytest.mark.release(but_first=1)
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("scenario", [*SCENARIOS, "call beside others", "subscription beside others"])
 def test_a_handler_raises(server, scenario):
@@ -151,8 +149,7 @@ def test_the_exception_of_a_handler_reaches_the_caller(server):
             assert interruption.place is None
 
 
-@pytest.mark.nightly(but_every=3)
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_a_handler_uses_the_client(server, scenario):
     def handle():
@@ -281,7 +278,7 @@ class Awaited:
         await cache.get_or_load(next(WORDS), lambda: self.client.incr("loads"))
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited", "ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("scenario", ["call", "two_callers", "transaction"])
 def test_a_handler_raises_in_a_callback_of_asyncio(server, scenario, background_errors):
@@ -298,8 +295,7 @@ def test_a_handler_raises_in_a_callback_of_asyncio(server, scenario, background_
     background_errors.clear()
 
 
-@pytest.mark.nightly(but_every=3)
-@pytest.mark.shells("trio", "asyncio")
+@pytest.mark.shells("trio", "asyncio", "uvloop")
 @pytest.mark.parametrize("scenario", ["call", "transaction", "subscription", "lock", "load"])
 async def test_a_cancellation(shell, server, scenario):
     async with shell.Client(*server.address, **OPTIONS) as client:

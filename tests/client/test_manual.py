@@ -5,6 +5,7 @@ import sys
 
 import pytest
 
+from tests.support.clusters import KINDS
 from tests.support.manual import examples
 from trivet_deploy import LocalCluster
 
@@ -17,6 +18,7 @@ def run(blocks, port):
     assert (result.returncode, result.stderr) == (0, "")
 
 
+@pytest.mark.parametrize("own_cluster", KINDS, indirect=True)
 def test_the_client(own_cluster):
     run(examples("docs/client.md", "python"), own_cluster.ports[0])
 
@@ -25,6 +27,8 @@ def test_the_recipes(own_cluster):
     run(examples("docs/recipes.md", "python"), own_cluster.ports[0])
 
 
+@pytest.mark.release
+@pytest.mark.parametrize("own_cluster", ["trivet"], indirect=True)
 def test_the_recipes_need_only_the_permissions_of_the_guide(own_cluster):
     connect, *blocks, permissions = examples("docs/recipes.md", "python")
     # The examples have two keys of their own.

@@ -44,7 +44,7 @@ async def test_writes_follow_the_name_to_a_new_primary(shell, name, tmp_path):
         assert new.call("GET", "n") == b"1"
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.shells("asyncio", "sync")
 @pytest.mark.parametrize("cluster", ["redis"], indirect=True)
 async def test_a_slow_lookup_is_not_a_failure_to_connect(shell, name, cluster):
     name.update(port=cluster.ports[0], delay_s=2.2)

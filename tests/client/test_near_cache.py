@@ -58,7 +58,9 @@ async def test_a_lost_connection_empties_the_cache(shell, server):
 
 
 @pytest.mark.parametrize(
-    ("cluster", "how"), [("redis", "move"), ("trivet", "move"), ("trivet", "move_atomically")], indirect=["cluster"]
+    ("cluster", "how"),
+    [pytest.param("redis", "move", marks=pytest.mark.release), ("trivet", "move"), ("trivet", "move_atomically")],
+    indirect=["cluster"],
 )
 @pytest.mark.long
 async def test_replies_leave_with_their_slot(client, cluster, how):
@@ -84,9 +86,10 @@ async def test_limits(shell, server):
         assert client.cache_statistics.entries == 3
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.long
-@pytest.mark.parametrize("program", ["trivet", pytest.param("redis-server", marks=pytest.mark.needs("redis-server"))])
+@pytest.mark.parametrize(
+    "program", ["trivet", pytest.param("redis-server", marks=[pytest.mark.release, pytest.mark.needs("redis-server")])]
+)
 def test_a_primary_that_is_cut_off_is_not_trusted(program, monkeypatch):
     """It still answers PING. The regular search for the topology must not be what ends the old value."""
     monkeypatch.setattr(ClusterSource, "refresh_every_s", 3600)

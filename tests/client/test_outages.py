@@ -16,7 +16,7 @@ from trivet_client import ClusterUnavailable, ConnectionLost, Retry, sync
 from trivet_client.core.batch import Batch
 from trivet_client.shells.blocking import BlockingShell
 
-pytestmark = [pytest.mark.long, pytest.mark.shells("asyncio", "sync")]
+pytestmark = [pytest.mark.long, pytest.mark.shells("asyncio", "sync", "uvloop")]
 SLOW_SCRIPT = """
 local function now() local time = redis.call('TIME') return time[1] + time[2] / 1e6 end
 local start = now()

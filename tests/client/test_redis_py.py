@@ -242,6 +242,7 @@ def test_a_kill_of_the_node_in_the_url(connect, trivet_cluster):
         assert any(r.publish("a", "after") >= 0 and pubsub.get_message(timeout=0.2) for _ in range(100))
 
 
+@pytest.mark.release
 def test_a_subscriber_behind_sentinels_follows_a_failover(connect, trivet_sentinels):
     r = connect(of_sentinels(trivet_sentinels))
     pubsub = r.pubsub(ignore_subscribe_messages=True)
@@ -467,6 +468,7 @@ def begin_scan(r, command, key):
 
 
 # In redis-server, each process has its own order of the members.
+@pytest.mark.release
 @pytest.mark.parametrize("event", ["move", "failover"])
 def test_the_scans_of_a_key_miss_nothing_on_another_node(own_cluster, event):
     pool = redis_py.ConnectionPool(host=HOST, port=own_cluster.ports[0])
@@ -484,6 +486,7 @@ def test_the_scans_of_a_key_miss_nothing_on_another_node(own_cluster, event):
     r.close()
 
 
+@pytest.mark.release
 def test_scan_iter_repeats_no_key_after_a_failover(own_cluster):
     keys = [b"{a}%d" % number for number in range(300)]
     with redis_py.Redis(host=HOST, port=own_cluster.ports[0]) as r:
@@ -556,6 +559,7 @@ def test_get_message_without_a_timeout_finds_a_message(connect, url):
     wait_until(pubsub.get_message, DEADLINE_S, "the message has arrived")
 
 
+@pytest.mark.release
 def test_a_subscriber_that_only_polls_follows_a_failover(connect, trivet_sentinels):
     r = connect(of_sentinels(trivet_sentinels), client_name="publisher")
     pubsub = connect(of_sentinels(trivet_sentinels)).pubsub(ignore_subscribe_messages=True)
@@ -585,6 +589,7 @@ def test_the_authorities_for_tls_are_those_of_redis_py(connect, tmp_path, monkey
         assert connect(address, ssl_ca_certs=unrelated).ping()
 
 
+@pytest.mark.release
 def test_a_redis_py_that_is_too_old_is_named():
     code = "import redis; redis.VERSION, redis.__version__ = (4, 6, 0), '4.6.0'; import trivet_client.redis_py.asyncio"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)

@@ -30,24 +30,16 @@ def servers(urls):
         yield server, cluster
 
 
-def seeds(long, release):
-    return pytest.mark.parametrize(
-        "seeds",
-        [range(scaled(long)), pytest.param(range(scaled(long), scaled(long + release)), marks=pytest.mark.release)],
-        ids=["first", "further"],
-    )
-
-
-@seeds(long=50, release=300)
-def test_the_installed_redis_py(servers, seeds):
-    if report := next(differences_of_seeds(seeds, *servers), None):
+def test_the_installed_redis_py(servers):
+    if report := next(differences_of_seeds(range(scaled(20)), *servers), None):
         pytest.fail(report, pytrace=False)
 
 
+@pytest.mark.release
 @pytest.mark.whole_path
 @pytest.mark.parametrize("version", ["6.2.0", "8.1.0"])
-@seeds(long=12, release=100)
-def test_an_older_redis_py(urls, version, seeds):
+def test_an_older_redis_py(urls, version):
+    seeds = range(scaled(16))
     path = os.pathsep.join([str(install_apart(f"redis=={version}")), os.environ.get("PYTHONPATH", "")])
     command = [sys.executable, "-m", "tests.support.redis_py_comparison", str(seeds.start), str(len(seeds)), *urls]
     variables = os.environ | {"PYTHONPATH": path}

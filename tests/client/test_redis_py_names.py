@@ -212,6 +212,7 @@ def test_a_patch_covers_what_a_library_has_imported_and_derived(trivet_cluster):
     run_program(program, trivet_cluster.url, node.host, node.port)
 
 
+@pytest.mark.release
 def test_the_defaults_of_a_patch_are_not_for_the_sentinels(trivet_sentinels):
     program = """
         import sys
@@ -233,6 +234,7 @@ def test_the_patch_of_the_guide(trivet_cluster):
     assert run_program(example + library, trivet_cluster.url) == "[1, 1]\n"
 
 
+@pytest.mark.release
 def test_a_patch_gives_each_client_the_key_prefix(trivet_cluster):
     program = """
         import sys, redis
@@ -246,6 +248,7 @@ def test_a_patch_gives_each_client_the_key_prefix(trivet_cluster):
     assert run_program(program, one_node(trivet_cluster)) == "[b'b'] b'1'\n"
 
 
+@pytest.mark.release
 def test_a_patch_refuses_what_would_bypass_it():
     program = """
         import pytest, redis

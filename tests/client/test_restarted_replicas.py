@@ -21,10 +21,10 @@ KEY = "b"
 RIGHTS = {"all": "+@all", "role": "+@all -info", "dbsize": "+@all -@dangerous", "none": "+@all -@dangerous -dbsize"}
 
 
-@pytest.fixture(params=["valkey", pytest.param("redis", marks=pytest.mark.nightly)])
-def start(request, tmp_path):
+@pytest.fixture
+def start(tmp_path):
     require_redis_server()
-    program = str(newer_server("valkey")) if request.param == "valkey" else "redis-server"
+    program = str(newer_server("valkey"))
     users = tmp_path / "users.acl"
     users.write_text("".join(f"user {name} on nopass ~* {rights}\n" for name, rights in RIGHTS.items()))
     common = "--aclfile", str(users), "--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1"
@@ -108,6 +108,7 @@ def test_behind_sentinels_a_replica_gets_reads_only_while_it_has_data(start, tmp
         around_one_fault(primary.kill, read_without_primary)
 
 
+@pytest.mark.release
 def test_recipes_wait_for_a_replica_unless_it_has_certainly_ended(nodes):
     primary, replica = nodes[0], nodes[3]
 

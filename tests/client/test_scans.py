@@ -22,9 +22,10 @@ async def take(scan, count):
     return {await anext(scan) for _ in range(count)}
 
 
-@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize(
-    ("cluster", "how"), [("redis", "move"), ("trivet", "move"), ("trivet", "move_atomically")], indirect=["cluster"]
+    ("cluster", "how"),
+    [pytest.param("redis", "move", marks=pytest.mark.release), ("trivet", "move"), ("trivet", "move_atomically")],
+    indirect=["cluster"],
 )
 async def test_a_slot_moves_to_a_node_that_has_been_scanned(client, cluster, how):
     keys = await fill(client)
@@ -36,7 +37,6 @@ async def test_a_slot_moves_to_a_node_that_has_been_scanned(client, cluster, how
             assert start | {key async for key in scan} == keys
 
 
-@pytest.mark.release(but_every=2)
 async def test_a_slot_is_half_moved(client, cluster):
     keys = await fill(client)
     early, late = client.scan_iter(count=10), client.scan_iter(count=10)
@@ -51,7 +51,6 @@ async def test_a_slot_is_half_moved(client, cluster):
         assert start | {key async for key in late} == keys
 
 
-@pytest.mark.release(but_every=2)
 async def test_a_collection_moves(client, cluster):
     # Short names would be packed, and come in one step.
     names = {b"%070d" % number for number in range(100)}
@@ -71,6 +70,7 @@ async def test_a_collection_moves(client, cluster):
             assert start | {each async for each in scan} == expected
 
 
+@pytest.mark.shells("asyncio", "sync")
 @pytest.mark.parametrize("way", ["client", "pipeline", "transaction", "watch"])
 async def test_a_loop_of_the_caller_misses_nothing_when_its_collection_moves(client, cluster, way):
     async def step(name, cursor):

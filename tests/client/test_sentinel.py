@@ -19,7 +19,7 @@ from trivet_wire.addresses import Address
 
 pytestmark = pytest.mark.long
 
-KINDS = ["trivet", "redis"]
+KINDS = ["trivet", pytest.param("redis", marks=pytest.mark.release)]
 
 
 @frozen
@@ -108,7 +108,6 @@ async def test_one_permission_on_the_sentinels_is_enough(shell, group, subcomman
         assert await client.set("k", "v") is True
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_client_follows_the_primary_through_a_failover(kind, tmp_path):
     async def follow(shell, failover):

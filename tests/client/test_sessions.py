@@ -135,7 +135,7 @@ async def test_a_dropped_read_is_repeated_unless_a_later_write_on_its_key_has_ru
         assert await run(client, "GET a", "GET b", "INCR b") == [1, ClusterUnavailable, 8]
 
 
-@pytest.mark.shells("asyncio", "trio")
+@pytest.mark.shells("asyncio", "trio", "uvloop")
 async def test_the_request_of_a_cancelled_caller_is_not_sent_again(shell):
     async with node(INCR=[None], GET=[ONE], RESUME=[b""]) as server, shell.ClusterClient([server.address]) as client:
         async with anyio.create_task_group() as tasks:

@@ -9,7 +9,7 @@ from tests.support.client_checks import eventually
 from trivet_client import tasks
 from trivet_client.sync import tasks as blocking_tasks
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.shells("asyncio", "sync", "trio", "uvloop")]
 
 FORK = """
 import os

@@ -1,14 +1,16 @@
 """Runs one async test on each shell of the client, as programs do: by trio.run(), asyncio.run(), uvloop and threads.
 
-A test under tests/client that uses the fixture `shell`, or a fixture built on it, runs once for each shell:
+A test under tests/client that uses the fixture `shell`, or a fixture built on it, runs on asyncio, in the long tier
+also on the blocking shell, and for a release on trio:
 
     async def test_get(shell, cluster):
         async with shell.ClusterClient(cluster.startup_nodes) as client:
             assert await client.get("key") is None
 
 Such tests use anyio for tasks, sleeps and timeouts. In place of an async fixture, one returns `Entered`.
-The marker `shells("trio", "asyncio")` selects shells; "asyncio" includes "uvloop". anyio never starts the event loop:
-it would tell the client which library runs, and programs do not.
+The marker `shells("trio", "asyncio")` names the shells instead, and then trio runs in the long tier. Only tests about
+shells, connections and cancellation name "uvloop", which runs for a release. A single shell has the tier of its test.
+anyio never starts the event loop: it would tell the client which library runs, and programs do not.
 
 Blocking objects are behind `Threaded`, which gives them the interface of their async twins. Each awaited call runs in a
 thread, so concurrent tasks become concurrent threads. A cancelled call is abandoned, and its thread goes on.

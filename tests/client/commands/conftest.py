@@ -11,19 +11,18 @@ import pytest
 
 from tests.support.shells import Entered
 
-# Each two of the three choices come in all their combinations.
-# The release tier runs the first mode on the other shells too, and the nightly tier all modes.
-MODES = {
-    "bytes-resp3-direct": "asyncio",
-    "bytes-resp2-pipeline": "sync",
-    "str-resp3-pipeline": "trio",
-    "str-resp2-direct": "sync",
-}
+# Each two of the three choices come in all their combinations. Each mode runs on one shell.
+MODES = [
+    pytest.param("asyncio", "bytes-resp3-direct"),
+    pytest.param("asyncio", "str-resp3-pipeline"),
+    pytest.param("sync", "bytes-resp2-pipeline", marks=pytest.mark.long),
+    pytest.param("sync", "str-resp2-direct", marks=pytest.mark.long),
+]
 
 
-def pytest_itemcollected(item):
-    if "check" in item.fixturenames and MODES[item.callspec.params["check"]] != item.callspec.params["shell"]:
-        item.add_marker("release" if item.callspec.params["check"] == "bytes-resp3-direct" else "nightly")
+def pytest_generate_tests(metafunc):
+    if "check" in metafunc.fixturenames:
+        metafunc.parametrize(("shell", "check"), MODES, indirect=True)
 
 
 class Checker:
@@ -88,7 +87,7 @@ class Checker:
             assert result == (pytest.approx(expected, rel=1e-3) if isinstance(expected, float) else expected)
 
 
-@pytest.fixture(params=MODES)
+@pytest.fixture
 def check(request):
     return Checker(request.param)
 

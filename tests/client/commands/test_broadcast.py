@@ -14,7 +14,6 @@ from trivet_client.results import User
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.release(but_every=2)
 async def test_keys_of_all_shards(client, check):
     for flush in (client.flushall, client.flushdb):
         for key in KEYS_OF_ALL_SHARDS:

@@ -7,7 +7,6 @@ from tests.client.commands.samples import ABOUT_AN_HOUR_MS, ABOUT_AN_HOUR_S, HOU
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.release(but_every=2)
 async def test_hashes(c, check):
     await check(c.hgetall(A), {})
     await check(c.hrandfield(A, 1, withvalues=True), [])

@@ -113,7 +113,6 @@ def numbers(server):
     return "numbers", "*", SortBy("@n", 100)
 
 
-@pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("protocol", [2, 3])
 async def test_a_cursor_gives_each_row_once(shell, server, numbers, protocol):
     async with shell.Client(*server.address, protocol=protocol, decode_responses=True) as client:

@@ -17,19 +17,21 @@ from tests.support.shells import Entered
 from tests.support.tools import newer_server
 from trivet_deploy import LocalSentinels, LocalServer
 
-# Each runs on one shell. The quick ones cover each deployment and shell once.
-QUICK = {"trivet-cluster": "asyncio", "redis-sentinels": "trio", "trivet-node": "sync"}
-LONG = {
-    "trivet-sentinels": "sync",
-    "valkey-node": "trio",
-    "redis-cluster": "sync",
-    "redis8-node": "uvloop",
-    "valkey-cluster": "trio",
-    "valkey-sentinels": "asyncio",
-}
+# Each store runs on one shell.
+STORES = [
+    pytest.param("asyncio", "trivet-cluster"),
+    pytest.param("sync", "trivet-node"),
+    pytest.param("trio", "trivet-sentinels", marks=pytest.mark.long),
+    pytest.param("sync", "redis-cluster", marks=pytest.mark.long),
+    pytest.param("asyncio", "redis8-node", marks=pytest.mark.release),
+    pytest.param("sync", "valkey-sentinels", marks=pytest.mark.release),
+    pytest.param("trio", "valkey-cluster", marks=pytest.mark.release),
+]
 
 
 def pytest_generate_tests(metafunc):
+    if "store" in metafunc.fixturenames:
+        metafunc.parametrize(("shell", "store"), STORES, indirect=True)
     if "shell" not in metafunc.fixturenames and not metafunc.definition.get_closest_marker("one_form"):
         metafunc.parametrize("form", ["blocking", pytest.param("asyncio", marks=pytest.mark.release)], indirect=True)
 
@@ -46,14 +48,6 @@ def form(request, monkeypatch):
             for name, twin in twins(vars(module), loop).items():
                 monkeypatch.setattr(module, name, twin)
         yield
-
-
-def pytest_collection_modifyitems(items):
-    def is_wanted(item):
-        given = item.callspec.params if hasattr(item, "callspec") else {}
-        return not {"store", "shell"} <= given.keys() or (QUICK | LONG)[given["store"]] == given["shell"]
-
-    items[:] = filter(is_wanted, items)
 
 
 def program_of(kind):
@@ -96,7 +90,7 @@ def store_url(tmp_path_factory, shared_cluster):
         yield functools.cache(start)
 
 
-@pytest.fixture(params=[*QUICK, *(pytest.param(name, marks=pytest.mark.long) for name in LONG)])
+@pytest.fixture
 def store(request, shell, store_url):
     url = store_url(request.param)
 

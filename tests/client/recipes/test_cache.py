@@ -113,7 +113,7 @@ async def test_an_impatient_caller_loads_only_for_itself(shell, single):
     assert await cache.get("key") == "slow"
 
 
-@pytest.mark.shells("trio", "asyncio")
+@pytest.mark.shells("trio", "asyncio", "uvloop")
 async def test_a_cancelled_load_frees_the_key(shell, single):
     cache = shell.Cache(single, "c", wait_timeout_s=0, **PATIENT)
     async with loading(cache, "cancelled") as tasks:

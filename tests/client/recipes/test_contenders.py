@@ -69,8 +69,8 @@ def break_connections(servers):
             call(node.port, "CLIENT", "KILL", "TYPE", "normal")
 
 
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
+@pytest.mark.one_form
 @pytest.mark.parametrize("clustered", [True, False], ids=["cluster", "sentinels"])
 @pytest.mark.unix("signals")
 def test_tokens_counts_and_jobs_survive_faults(contenders, clustered):
@@ -108,8 +108,7 @@ def test_tokens_counts_and_jobs_survive_faults(contenders, clustered):
         assert set(contenders.reported("confirmed")) <= {*contenders.reported("done"), *dead}
 
 
-@pytest.mark.nightly(but_every=4)
-@pytest.mark.release(but_every=3)
+@pytest.mark.parametrize("cluster", ["trivet"], indirect=True)
 @pytest.mark.parametrize(("role", "lost_updates"), [("count_with_pause", 0), ("count_with_pause_unfenced", 1)])
 @pytest.mark.unix("signals")
 def test_only_the_fence_stops_a_paused_holder(contenders, cluster, role, lost_updates):
@@ -168,6 +167,7 @@ def test_a_lease_survives_a_failover_and_the_lock_works_without_a_replica():
 
 
 @pytest.mark.release
+@pytest.mark.one_form
 def test_limits_are_exact_for_several_processes_with_broken_connections(contenders):
     def all_refuse():
         if contenders.reported("FixedWindow"):

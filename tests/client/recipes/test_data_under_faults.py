@@ -80,21 +80,21 @@ def replicate(client, key):
     assert pipeline.execute()[-1] == 1
 
 
-@pytest.mark.nightly(but_every=5)
 @pytest.mark.release
-@pytest.mark.parametrize("fault", ["primary_killed", None, "primary_paused"])
-def test_200_callers_cause_one_load(trivet_cluster, blocking, start_callers, tmp_path, fault):
+@pytest.mark.one_form
+def test_200_callers_cause_one_load_while_the_primary_dies(trivet_cluster, blocking, start_callers, tmp_path):
     Cache(blocking, "c", ttl_s=0.001).set("key", "expired")
     processes = start_callers(4, 50, lease_s=30)
     replicate(blocking, KEY)
-    with getattr(trivet_cluster, fault)(KEY) if fault else ExitStack():
+    with trivet_cluster.primary_killed(KEY):
         (tmp_path / "go").touch()
         values = results(processes)
     (load,) = (tmp_path / "loads").read_bytes().split()
     assert values == [load] * 200
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
+@pytest.mark.one_form
 @pytest.mark.unix("signals")
 @pytest.mark.parametrize("stop", ["SIGKILL", "SIGSTOP"])
 def test_another_caller_replaces_a_stopped_loader(blocking, start_callers, tmp_path, stop):

@@ -17,7 +17,6 @@ from trivet_wire.addresses import Address
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.release(but_every=2)
 async def test_value_and_counter(shell, store):
     value, counter = shell.CopiedValue(store, b"}{\xff"), shell.ShardedCounter(store, b"}{\xff", parts=4)
     assert await value.get("missing") == "missing"

@@ -14,7 +14,6 @@ from trivet_client.sync.recipes import Decision, FixedWindow, SlidingWindow, Tok
 each_kind = pytest.mark.parametrize("kind", ["FixedWindow", "SlidingWindow", "TokenBucket"])
 
 
-@pytest.mark.release(but_first=1)
 @each_kind
 async def test_concurrent_callers_get_exactly_the_limit(shell, store, kind):
     limit, decisions = getattr(shell, kind)(store, "}{", limit=20, period_s=86400), []

@@ -95,7 +95,7 @@ async def test_a_release_wakes_a_blocked_waiter(shell, server):
     assert [event.command for event in events if isinstance(event, CallEnded)].count("BLPOP") == 1
 
 
-@pytest.mark.shells("trio", "asyncio")
+@pytest.mark.shells("trio", "asyncio", "uvloop")
 async def test_a_cancellation_at_any_step_frees_the_lock(shell, server):
     async def hold():
         while True:

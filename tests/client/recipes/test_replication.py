@@ -28,6 +28,7 @@ def test_the_first_step_after_a_replica_rejoins_waits_for_it():
         assert client.xlen("queue:{a}") == 2
 
 
+@pytest.mark.release
 def test_an_unknown_replica_counts_also_when_it_is_silent():
     with LocalSentinels(down_after_ms=60_000) as servers, Client(servers.primary.host, servers.primary.port) as client:
         client.set("key", "moves the offset")
