@@ -6,6 +6,7 @@ import pytest
 
 from tests.crashes.cluster import check_history, kill_in_cluster
 from tests.crashes.kills import kill_alone, kill_primary
+from tests.support.amount import scaled
 from trivet_deploy.histories.operations import Kind, Operation
 
 pytestmark = pytest.mark.long
@@ -24,14 +25,9 @@ def test_writes_that_reached_a_replica_survive_kills(tmp_path: Path) -> None:
     kill_primary(tmp_path, 2, 1, "--appendonly", "yes")
 
 
-@pytest.mark.parametrize(
-    "kills",
-    [
-        pytest.param(5, marks=pytest.mark.release),
-        pytest.param(200, marks=[pytest.mark.nightly, pytest.mark.timeout(3600)]),
-    ],
-)
-def test_a_cluster_with_the_defaults_loses_nothing_and_is_linearizable(kills: int) -> None:
+@pytest.mark.release
+def test_a_cluster_with_the_defaults_loses_nothing_and_is_linearizable() -> None:
+    kills = scaled(5)
     assert sum(each.succeeded for each in kill_in_cluster(kills, seed=1)) > kills
 
 

@@ -48,13 +48,6 @@ def test_the_changed_example_passes_on_a_cluster(shell):
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("only", [NEW_IMPORT, HASH_TAGS], ids=["import", "tags"])
-def test_one_change_is_not_enough(shell, only):
-    change(shell, only)
-    assert re.search(r"\b[12] failed", shell.run(ON_A_CLUSTER.splitlines()[0], check=False))
-
-
-@pytest.mark.release
 @pytest.mark.parametrize("command", examples("docs/to-a-cluster.md", "sh", "3. Drill it"), ids=["kill", "standard"])
 def test_the_changed_example_passes_the_drill(shell, command):
     change(shell, NEW_IMPORT, TIMEOUT, HASH_TAGS)

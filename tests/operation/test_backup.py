@@ -207,7 +207,7 @@ def test_three_shards_to_five_and_to_one(
     assert dataset([node.port]) == saved[1]
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize(("moment", "fault"), [("begin", move_slots), ("middle", kill_primary)])
 def test_a_change_during_a_backup(
     *, cluster: LocalCluster, saved: Saved, node: ServerProcess, inject: Inject, moment: str, fault: Any
@@ -274,6 +274,7 @@ def test_a_backup_has_one_moment(
     assert first >= second >= third >= first - 1
 
 
+@pytest.mark.release
 def test_a_backup_ends_only_its_own_pause(cluster: LocalCluster, tmp_path: Path) -> None:
     paused, other, _ = ports(cluster)
     call(paused, "CLIENT", "PAUSE", 600_000, "WRITE")
@@ -288,6 +289,7 @@ def test_a_backup_ends_only_its_own_pause(cluster: LocalCluster, tmp_path: Path)
         call(paused, "CLIENT", "UNPAUSE")
 
 
+@pytest.mark.release
 def test_a_user_who_may_not_pause_learns_the_remedy(cluster: LocalCluster, tmp_path: Path) -> None:
     for port in ports(cluster):
         call(port, "ACL", "SETUSER", "saver", "on", ">word", "+@all", "-client|pause")
@@ -444,6 +446,7 @@ def test_existing_data_is_kept_unless_told(saved: Saved, node: ServerProcess) ->
     assert dataset([node.port]) == saved[1]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("policy", "problem"), [("noeviction", "OOM"), ("allkeys-lru", "evicted")])
 def test_a_target_that_is_too_small(saved: Saved, node: ServerProcess, policy: str, problem: str) -> None:
     limit = int(info_fields(node.call("INFO", "memory"))["used_memory"]) + 400_000
@@ -505,6 +508,7 @@ def restart_with(cluster: LocalCluster, port: int, snapshot: Path) -> Path:
     return directory
 
 
+@pytest.mark.release
 def test_a_primary_keeps_a_copy_of_loaded_keys_of_foreign_slots(saved: Saved, node: ServerProcess) -> None:
     with LocalCluster(2, 0, down_after_ms=10_000, settings=SETTINGS) as two:
         port = two.primary_of("stream").port
@@ -520,6 +524,7 @@ def test_a_primary_keeps_a_copy_of_loaded_keys_of_foreign_slots(saved: Saved, no
     assert dataset([node.port]) == saved[1]
 
 
+@pytest.mark.release
 def test_a_replica_keeps_a_copy_of_a_loaded_snapshot(cluster: LocalCluster, saved: Saved, node: ServerProcess) -> None:
     port = cluster.replicas_of("stream")[0].port
     copy = max(restart_with(cluster, port, saved[0] / "shard-1.rdb").glob("replaced-*"))

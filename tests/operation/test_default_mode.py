@@ -101,6 +101,7 @@ def test_a_layout_that_cannot_be_synchronous_starts_and_says_what_it_can_lose(si
     assert durability(site) == {("async", "always", None)}
 
 
+@pytest.mark.release
 @LAYOUTS
 @pytest.mark.parametrize("options", [(), ("--set=appendfsync=everysec",)], ids=["default", "everysec"])
 def test_a_copy_of_idle_or_crashed_servers_starts(site, tmp_path, layout, options):
@@ -118,6 +119,7 @@ def test_a_copy_of_idle_or_crashed_servers_starts(site, tmp_path, layout, option
             assert copy.call(primary(copy), "GET", "key") == b"kept"
 
 
+@pytest.mark.release
 @LAYOUTS
 @pytest.mark.parametrize("count", [2, 3])
 def test_up_starts_after_the_loss_of_the_sentinels_folders(site, layout, count):
@@ -143,6 +145,7 @@ def test_other_users_cannot_enter_the_servers_folders_in_an_existing_one(site):
     assert {stat.S_IMODE(path.stat().st_mode) & 0o077 for path in site.folder.iterdir()} == {0}
 
 
+@pytest.mark.release
 def test_form_gives_the_default_only_to_nodes_that_name_no_mode(site, tmp_path):
     nodes = [server_of(CHECKOUT, "node", tmp_path, "cluster-enabled yes") for _ in range(2)]
     monitor = f"sentinel monitor-cluster trivet {HOST} {nodes[0].port} 2"

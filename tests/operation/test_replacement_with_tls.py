@@ -8,7 +8,7 @@ import pytest
 from tests.operation.site import Site
 from tests.support.processes import free_port
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 
 def test_replace_node_finds_the_sentinels(tmp_path: Path) -> None:

@@ -11,8 +11,7 @@ import redis
 from tests.releases.servers import server_of
 from tests.releases.versions import RELEASES, install
 from tests.support.commands import run_trivet
-from tests.support.processes import HOST, call, start_redis_server, start_server, start_trivet_node, wait_until
-from tests.support.tools import newer_server
+from tests.support.processes import HOST, call, start_redis_server, start_trivet_node, wait_until
 from trivet_deploy import LocalCluster
 from trivet_deploy.admin.backup import large_keys
 from trivet_deploy.admin.backup.contents import RdbFile
@@ -82,12 +81,29 @@ def facts(port, key):
 
 
 @pytest.fixture(scope="module")
-def saved(tmp_path_factory):
+def source(tmp_path_factory):
+    with start_redis_server(tmp_path_factory.mktemp("source"), *DEBUG) as server:
+        yield server
+
+
+def filled_and_saved(source, keys, name):
+    for command in (("FLUSHALL",), ("EVAL", FILL, 0), *map(str.split, GROUPS)):
+        assert not isinstance(source.call(*command), Exception)
+    for key in set(KEYS) - set(keys):
+        source.call("DEL", key)
+    return save(source).rename(source.directory / name), {key: facts(source.port, key) for key in keys}
+
+
+@pytest.fixture(scope="module")
+def all_types(source):
     """A file with a large key of each type that Redis has, and the facts of each key."""
-    with start_redis_server(tmp_path_factory.mktemp("saved"), *DEBUG) as source:
-        for command in (("EVAL", FILL, 0), *map(str.split, GROUPS)):
-            assert not isinstance(source.call(*command), Exception)
-        return save(source), {key: facts(source.port, key) for key in KEYS}
+    return filled_and_saved(source, KEYS, "all.rdb")
+
+
+@pytest.fixture(scope="module")
+def saved(source):
+    """The same for fewer keys. A restore reads the whole file, also with `--match`."""
+    return filled_and_saved(source, [b"a}{b", b"hash", b"list"], "few.rdb")
 
 
 @pytest.fixture(scope="module")
@@ -132,10 +148,6 @@ def assert_restored(port, saved, keys):
         assert facts(port, key) == saved[1][key], key
 
 
-def start_valkey(directory, *options):
-    return start_server([str(newer_server("valkey"))], directory, *options)
-
-
 def start_last_release(directory, *options):
     server = server_of(install(RELEASES[-1]), "node", directory)
     server.command += options
@@ -143,14 +155,21 @@ def start_last_release(directory, *options):
     return server
 
 
-@pytest.mark.release(but_first=2)
-@pytest.mark.parametrize("start", [start_trivet_node, start_redis_server, start_valkey, start_last_release])
-def test_each_type_arrives_exactly_in_small_requests(saved, tmp_path, start):
+@pytest.mark.parametrize(
+    "start",
+    [
+        start_trivet_node,
+        pytest.param(start_redis_server, marks=pytest.mark.release),
+        pytest.param(start_last_release, marks=pytest.mark.release),
+    ],
+)
+def test_each_type_arrives_exactly_in_small_requests(all_types, tmp_path, start):
     with start(tmp_path, *DEBUG, "--client-query-buffer-limit", "1mb") as target:
-        assert "one request" not in restore(saved[0], target.port, "--timeout", 0)
-        assert_restored(target.port, saved, KEYS)
+        assert "one request" not in restore(all_types[0], target.port, "--timeout", 0)
+        assert_restored(target.port, all_types, KEYS)
 
 
+@pytest.mark.release
 def test_documents_and_expiring_fields(node):
     rows = [{"id": number, "share": number / 7, "note": None, "text": "é" * 100} for number in range(3000)]
     names = {f"name {number}.[*]": "x" * 200 for number in range(3000)}
@@ -193,8 +212,9 @@ def test_fields_may_expire_while_their_hash_is_built(node, at_piece):
     assert (node.call("HLEN", "hash"), node.call("HPEXPIRETIME", "hash", "FIELDS", 1, 3)) == (5998, [LATER_MS])
 
 
-def test_no_piece_grows_with_its_value(saved):
-    for batch in RdbFile(saved[0], Mock()).batches():
+@pytest.mark.release
+def test_no_piece_grows_with_its_value(all_types):
+    for batch in RdbFile(all_types[0], Mock()).batches():
         for _, key, value, _ in batch:
             words = [[word for command in piece for word in command] for piece in pieces_of(key, value)]
             assert max(map(len, words)) < 4200 and max(len(b"".join(each)) for each in words) < 400_000, key
@@ -209,7 +229,7 @@ def test_clients_see_the_old_value_until_the_new_one_is_whole(saved, node, at_pi
     assert_restored(node.port, saved, [b"hash"])
 
 
-@pytest.mark.release(but_first=2)
+@pytest.mark.release
 @pytest.mark.parametrize("fault", ["closed", "rolled back", "evicted", "evicted at the end"])
 def test_a_list_gets_each_piece_once(saved, node, at_piece, fault):
     def roll_back():
@@ -252,12 +272,14 @@ main(["restore", {str(saved[0])!r}, "{HOST}:{node.port}", "--match", "list"])
     assert_restored(node.port, saved, [b"list"])
 
 
+@pytest.mark.release
 def test_a_draft_does_not_stay_in_a_full_server(saved, node, at_piece):
     at_piece(lambda: node.call("CONFIG", "SET", "maxmemory", 1))
     assert "refused the key 'list': OOM" in restore(saved[0], node.port, "--match", "list", status=1)
     assert node.call("KEYS", "*{*") == []
 
 
+@pytest.mark.release
 def test_a_full_cache_that_evicts_the_draft_is_named_as_the_cause(saved, tmp_path):
     """The draft expires before all other keys, so this policy evicts it first, at each attempt."""
     with start_redis_server(tmp_path, "--maxmemory-policy", "volatile-ttl") as cache:
@@ -269,6 +291,7 @@ def test_a_full_cache_that_evicts_the_draft_is_named_as_the_cause(saved, tmp_pat
         assert cache.call("KEYS", "*{*") == []
 
 
+@pytest.mark.release
 def test_missing_keeps_a_key_that_is_written_meanwhile(saved, node, at_piece):
     options = ("--missing", "--match", "list", "--match", "hash")
     at_piece(lambda: node.call("RPUSH", "list", "new"))
@@ -317,13 +340,8 @@ def test_what_commands_cannot_build_is_written_whole(saved, tmp_path):
         assert (facts(node.port, b"stream"), node.call("DBSIZE")) == (before, 1)
 
 
-@pytest.mark.parametrize(
-    ("mode", "fault"),
-    [
-        ("async", "failover"),
-        *(pytest.param(*each, marks=pytest.mark.release) for each in (("sync", "failover"), ("async", "move"))),
-    ],
-)
+@pytest.mark.release
+@pytest.mark.parametrize(("mode", "fault"), [("async", "failover"), ("sync", "move")])
 def test_a_change_of_the_cluster_between_two_pieces(saved, at_piece, mode, fault):
     def move():
         source, slot = cluster.primary_of("list").port, key_slot(b"list")

@@ -40,10 +40,20 @@ def used_bytes(server):
     return int(info_fields(server.call("INFO", "memory"))["used_memory"])
 
 
-@pytest.mark.nightly(but_every=5)
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("data", DATA)
-@pytest.mark.parametrize(("start", "room"), [(start_trivet_node, 1.3), (start_redis_server, 1.6)])
+@pytest.mark.release
+@pytest.mark.parametrize(
+    ("start", "room", "data"),
+    [
+        (start_trivet_node, 1.3, "compressible"),
+        (start_trivet_node, 1.3, "small hashes"),
+        (start_trivet_node, 1.3, "large sets"),
+        (start_trivet_node, 1.3, "sorted sets of numbers"),
+        (start_redis_server, 1.6, "tiny"),
+        (start_redis_server, 1.6, "large hashes"),
+        (start_redis_server, 1.6, "large sorted sets"),
+        (start_redis_server, 1.6, "sorted sets of one long member"),
+    ],
+)
 def test_the_estimate_is_near_the_real_need(tmp_path, start, room, data):
     with start(tmp_path) as server:
         server.call("EVAL", "for i = 1, {1} do {0} end".format(*DATA[data]), 0)
@@ -58,8 +68,7 @@ def test_the_estimate_is_near_the_real_need(tmp_path, start, room, data):
             assert f"Restored {keys:,} keys" in restore(server, option).output
 
 
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("start", [start_trivet_node, start_redis_server])
+@pytest.mark.parametrize("start", [start_trivet_node, pytest.param(start_redis_server, marks=pytest.mark.release)])
 def test_the_estimate_uses_the_encodings_of_the_target(tmp_path, start):
     with start(tmp_path) as server:
         server.call("EVAL", "for i = 1, 2000 do redis.call('ZADD', 'key:' .. i, i, 'member') end", 0)

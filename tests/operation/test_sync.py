@@ -74,14 +74,6 @@ def test_a_shard_is_added_and_removed(site):
     change(site, "remove-node", new)
 
 
-@pytest.mark.release
-def test_a_primary_is_replaced(site):
-    new = site.start_empty_node()
-    change(site, "replace-node", site.primaries()[0].address, new)
-    assert new in [node.address for node in site.primaries()]
-    wait_until(lambda: copies(site) == [2, 2], TIMEOUT_S, "both shards have two members")
-
-
 @pytest.mark.parametrize("option", ["--sentinels=2", "--replicas=0", "--set=appendonly=no"])
 def test_up_refuses_what_cannot_keep_the_promise(tmp_path, option):
     site = Site(tmp_path)

@@ -35,7 +35,6 @@ def undo(node, entry, *options):
     return done.stderr + done.stdout
 
 
-@pytest.mark.release(but_first=2)
 @pytest.mark.parametrize("mistake", ["FLUSHDB", "DEL {}", "GETDEL 7", "SWAPDB 1 2", "FUNCTION FLUSH"])
 def test_only_what_the_entry_has_deleted_comes_back(node, mistake):
     keys = [str(number) for number in range(150)]
@@ -106,6 +105,7 @@ def test_a_burst_of_many_connections_is_undone_only_on_request(node):
     assert "Restored 100 keys" in undo(node, entry, "--all-deletes")
 
 
+@pytest.mark.release
 def test_the_printed_command_restores_the_old_values_of_kept_keys(node, tmp_path):
     odd = [b"", b"-'$(false) [a]*\\", b"\xff\0\n\x1b", "größe".encode(), b"long" * 100]
     with redis.Redis(HOST, node.port, 2) as client:
