@@ -88,7 +88,8 @@ class Blocking:
         wait_until(lambda: not self.client.exists("lock:{a}"), PATIENCE_S, f"the lock is free after {place}")
 
 
-SCENARIOS = [name for name in vars(Blocking) if not name.startswith(("_", "check"))]
+REQUESTS = ["call", "pipeline"]
+WITH_STATE = [name for name in vars(Blocking) if not name.startswith(("_", "check", *REQUESTS))]
 
 
 @contextmanager
@@ -122,9 +123,7 @@ def bystanders(client, server):
         listening.result()
 
 
-@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-@pytest.mark.parametrize("scenario", [*SCENARIOS, "call beside others", "subscription beside others"])
-def test_a_handler_raises(server, scenario):
+def raise_at_each_step(server, scenario):
     program = Blocking(client := sync.Client(*server.address, **OPTIONS))
     with ExitStack() as stack:
         stack.callback(client.close)
@@ -135,6 +134,19 @@ def test_a_handler_raises(server, scenario):
                 getattr(program, scenario.split()[0])()
             program.check(interruption.place)
     wait_until(lambda: not blocked_clients(server.port), PATIENCE_S, "no call is left")
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+@pytest.mark.parametrize("scenario", [*REQUESTS, "call beside others"])
+def test_a_handler_raises_in_a_request(server, scenario):
+    raise_at_each_step(server, scenario)
+
+
+@pytest.mark.release
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+@pytest.mark.parametrize("scenario", [*WITH_STATE, "subscription beside others"])
+def test_a_handler_raises_while_the_client_holds_state(server, scenario):
+    raise_at_each_step(server, scenario)
 
 
 def test_the_exception_of_a_handler_reaches_the_caller(server):
@@ -150,7 +162,7 @@ def test_the_exception_of_a_handler_reaches_the_caller(server):
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("scenario", SCENARIOS)
+@pytest.mark.parametrize("scenario", ["call", "blocking_pop", "transaction", "subscription", "lock"])
 def test_a_handler_uses_the_client(server, scenario):
     def handle():
         assert client.incr("handled") == next(counts)
