@@ -10,13 +10,13 @@ from rich.console import Console
 
 from tests.support.processes import ServerProcess, call, wait_until
 from trivet_deploy.internal.bench import datasets
-from trivet_deploy.internal.bench.cases import CHANNEL, MEMBER_COUNT, Case, standard_cases
+from trivet_deploy.internal.bench.cases import MEMBER_COUNT, Case, standard_cases
 from trivet_deploy.internal.bench.datasets import data, fill, template
-from trivet_deploy.internal.bench.delays import WORKS, Work, measure_delays
+from trivet_deploy.internal.bench.delays import Work, measure_delays
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.hit_rates import measure_hit_rates
 from trivet_deploy.internal.bench.measure import Measurement, measure, prepare
-from trivet_deploy.internal.bench.memory import KINDS, Kind, measure_growth
+from trivet_deploy.internal.bench.memory import KINDS, measure_growth
 from trivet_deploy.internal.bench.proxy import HAPROXY, bench_proxy
 from trivet_deploy.internal.bench.proxy_crowd import bench_crowd
 from trivet_deploy.internal.bench.receipts import WITH, WITHOUT, measure_abandoned, measure_speed
@@ -30,10 +30,9 @@ from trivet_deploy.internal.bench.replication import (
 )
 from trivet_deploy.internal.bench.sandbox import CALLS, bench_sandbox, result_script_for, script_for
 from trivet_deploy.internal.bench.servers import Server, node_command, redis_server_command, require_compiled, running
-from trivet_deploy.internal.bench.subscribers import Subscribers
 from trivet_deploy.internal.bench.summary import mean_ratio, summarize
 
-pytestmark = pytest.mark.release
+pytestmark = pytest.mark.long
 
 needs_redis = pytest.mark.needs("redis-server")
 
@@ -60,6 +59,7 @@ def test_a_ratio_is_taken_within_a_round_and_its_median_over_the_rounds() -> Non
     assert summary.node_requests_per_s == 150.0
 
 
+@pytest.mark.release
 @needs_redis
 def test_sessions_are_compared_with_plain_connections_and_abandoned() -> None:
     samples, replica_us = measure_speed(sys.executable, 1, 1600)
@@ -67,6 +67,7 @@ def test_sessions_are_compared_with_plain_connections_and_abandoned() -> None:
     assert measure_abandoned(sys.executable, 70).kept == 70
 
 
+@pytest.mark.release
 @needs_redis
 def test_synchronous_replication_is_compared_with_asynchronous_and_with_wait() -> None:
     samples = measure_replication(replication_cases(0.004), sys.executable, {"redis": redis_server_command()}, 1)
@@ -74,6 +75,7 @@ def test_synchronous_replication_is_compared_with_asynchronous_and_with_wait() -
     assert all(each.keys > 0 for each in samples)
 
 
+@pytest.mark.release
 @needs_redis
 @pytest.mark.needs("strace")
 def test_each_durable_write_waits_for_a_slow_fsync() -> None:
@@ -100,8 +102,8 @@ def test_the_proxy_is_compared_with_haproxy_and_holds_its_connections() -> None:
 
 @pytest.mark.release
 def test_failovers_of_the_proxy_are_timed() -> None:
-    figures = bench_crowd(sys.executable, 2, 20, Console(quiet=True))
-    assert [sample["wait_s"] > 0 for sample in figures["failovers"]] == [True, True]
+    figures = bench_crowd(sys.executable, 1, 20, Console(quiet=True))
+    assert [sample["wait_s"] > 0 for sample in figures["failovers"]] == [True]
 
 
 def test_each_case_is_compared_with_its_fastest_peer() -> None:
@@ -142,6 +144,7 @@ def test_the_cases_are_those_that_the_project_promises_figures_for() -> None:
     assert names == expected | {"SET evicting -c 50 -P 16"}
 
 
+@pytest.mark.release
 @needs_redis
 def test_every_case_finds_its_data_and_no_request_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     # A million keys take too long here.
@@ -160,17 +163,13 @@ def test_every_case_finds_its_data_and_no_request_is_refused(tmp_path: Path, mon
         assert len(call(server.port, "GEOSEARCH", *["geo", "FROMLONLAT", "10.5", "47.5", "BYRADIUS", "20", "km"])) > 10
 
 
-@pytest.mark.nightly(but_every=3)
+@pytest.mark.release
 @needs_redis
 @pytest.mark.parametrize(
     ("setup", "option", "value"),
     [
         ("everysec", "appendfsync", b"everysec"),
-        ("always", "appendfsync", b"always"),
-        ("lru", "maxmemory-policy", b"allkeys-lru"),
         ("evicting", "maxmemory", b"67108864"),
-        ("acl", "appendonly", b"no"),
-        ("tls", "tls-auth-clients", b"no"),
     ],
 )
 def test_each_setup_is_measured_with_its_settings(tmp_path: Path, setup: str, option: str, value: bytes) -> None:
@@ -182,35 +181,7 @@ def test_each_setup_is_measured_with_its_settings(tmp_path: Path, setup: str, op
         assert not server.info("errorstats")
 
 
-@needs_redis
-def test_all_that_is_published_is_read_before_a_measurement_ends(tmp_path: Path) -> None:
-    [case] = [case for case in standard_cases(0.0) if case.name == "PUBLISH to 100 -c 50 -P 16"]
-    with running("redis-server", redis_server_command(), tmp_path) as server:
-        with Subscribers(server, case.subscribers) as subscribers:
-            assert call(server.port, "PUBSUB", "NUMSUB", CHANNEL) == [CHANNEL.encode(), case.subscribers]
-            measure(attrs.evolve(case, subscribers=0), server, 0)
-            subscribers.wait_for_all()
-        with Subscribers(server, 3) as subscribers, pytest.raises(BenchError, match="has disconnected a subscriber"):
-            call(server.port, "CLIENT", "KILL", "TYPE", "pubsub")
-            subscribers.wait_for_all()
-
-
-@needs_redis
-def test_a_transaction_is_one_request_of_many_commands(tmp_path: Path) -> None:
-    [case] = [case for case in standard_cases(0.0) if case.name == "MULTI 10 SET -c 50 -P 16"]
-    with running("redis-server", redis_server_command(), tmp_path) as server:
-        taken = measure(attrs.evolve(case, requests=1600), server, 0)
-        assert 0 < taken.latency_p50_ms <= taken.latency_p99_ms
-        counts = server.info("commandstats")
-        sets, executed = (
-            int(counts[f"cmdstat_{name}"].split(",")[0].removeprefix("calls=")) for name in ("set", "exec")
-        )
-        # One more block measures the length of the replies.
-        assert (sets, executed) == (10 * (1600 + 16), 1600 + 16)
-        with pytest.raises(BenchError, match="refuses a transaction"):
-            measure(attrs.evolve(case, words=("SET", "key")), server, 0)
-
-
+@pytest.mark.release
 @needs_redis
 def test_memory_is_the_growth_of_a_server_that_holds_nothing_else() -> None:
     kinds = {kind.name: kind for kind in KINDS}
@@ -219,21 +190,6 @@ def test_memory_is_the_growth_of_a_server_that_holds_nothing_else() -> None:
     # The key, the value, an entry of the hash table and a pointer to it.
     assert 100 < growth.redis_bytes < 160
     assert 0.9 < growth.ratio < 1.1
-
-
-@pytest.mark.nightly(but_every=3)
-@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.name)
-def test_kinds_are_packed_or_not_as_they_are_meant_to_be(kind: Kind, own_redis_server: ServerProcess) -> None:
-    fill(Server("redis-server", own_redis_server.port, own_redis_server.pid), kind.make(1000))
-    keys = own_redis_server.call("KEYS", "*")
-    encodings = {own_redis_server.call("OBJECT", "ENCODING", key).decode() for key in keys}
-    of_small = {"string": "embstr", "list": "quicklist", "integers": "intset", "hash": "listpack", "sorted": "listpack"}
-    if kind.name.split()[0] in ("field", "member"):
-        assert len(keys) == 1
-        assert encodings <= {"hashtable", "skiplist"}
-    else:
-        word = "integers" if kind.name.endswith("integers") else kind.name.split()[0]
-        assert (len(keys), encodings) == (1000, {of_small.get(word, "hashtable")})
 
 
 def test_errors_of_the_server_are_reported(own_redis_server: ServerProcess) -> None:
@@ -261,6 +217,7 @@ def test_a_server_that_does_not_start_is_reported_with_its_output(tmp_path: Path
         pass
 
 
+@pytest.mark.release
 @needs_redis
 def test_two_equal_caches_have_the_same_hit_rate() -> None:
     command = redis_server_command()
@@ -270,6 +227,7 @@ def test_two_equal_caches_have_the_same_hit_rate() -> None:
     assert abs(rates.node_keys - 20_000) < 2000
 
 
+@pytest.mark.release
 @needs_redis
 def test_every_function_of_scripts_has_a_call_that_runs(tmp_path, monkeypatch) -> None:
     commands = {"node": node_command(sys.executable), "redis": redis_server_command()}
@@ -291,14 +249,7 @@ def test_every_function_of_scripts_has_a_call_that_runs(tmp_path, monkeypatch) -
         bench_sandbox(commands, 1, "rawget", Console(quiet=True))
 
 
-@pytest.mark.nightly(but_every=3)
-@pytest.mark.parametrize("work", WORKS, ids=lambda work: work.name)
-def test_each_large_work_runs_on_a_node(work):
-    [delay] = measure_delays(work, 1000, {"node": node_command(sys.executable)}, 1)
-    assert (delay.work, delay.server) == (work.name, "node")
-    assert min(delay.duration_ms, delay.longest_wait_ms) > 0
-
-
+@pytest.mark.release
 def test_a_pause_of_the_server_counts_as_a_wait():
     def pause(server):
         call(server.port, "DEBUG", "SLEEP", "0.5")

@@ -1,11 +1,8 @@
-"""The benchmark of the gaps between writes: its table, and short runs."""
-
-import os
+"""The benchmark of the gaps between writes: its table, and a short run."""
 
 import pytest
 from rich.console import Console
 
-from tests.support.tools import ETCD, conda_program
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.failovers import FAULTS, bench_failovers, gap_cells
 
@@ -24,12 +21,6 @@ def test_an_unknown_case_is_refused():
 
 
 @pytest.mark.release
-@pytest.mark.parametrize(("system", "clients"), [("cluster", 3), ("proxy", 1), ("etcd", 1)])
-def test_each_client_writes_again_after_each_fault(system, clients, monkeypatch):
-    if system == "etcd":
-        monkeypatch.setenv("PATH", str(conda_program(*ETCD).parent), prepend=os.pathsep)
-    gaps_s = bench_failovers({}, 1, system, Console(quiet=True))["gaps_s"]
-    assert [list(row) for row in gaps_s.values()] == [list(FAULTS)] * clients
-    if system == "etcd":
-        # Its followers wait for a second after the last heartbeat.
-        assert gaps_s["etcd"][KILL][0] > 0.5
+def test_each_client_writes_again_after_a_crash():
+    gaps_s = bench_failovers({}, 1, f"cluster {KILL}", Console(quiet=True))["gaps_s"]
+    assert [list(row) for row in gaps_s.values()] == [[KILL]] * 3

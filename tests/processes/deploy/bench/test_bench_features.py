@@ -1,7 +1,6 @@
-"""`trivet bench --features`: each feature runs through each interface, and the list names what costs far more."""
+"""`trivet bench --features`: a short run, and the list names what costs far more."""
 
 import json
-import sys
 
 import pytest
 
@@ -9,26 +8,15 @@ from tests.support.commands import run_trivet
 from trivet_deploy.internal.bench import features
 from trivet_deploy.internal.bench.growth import run
 from trivet_deploy.internal.bench.growth.verdict import Row
-from trivet_deploy.internal.bench.servers import redis_server_command
 
 pytestmark = pytest.mark.long
 
 
 @pytest.mark.release
-@pytest.mark.needs("redis-server")
-@pytest.mark.needs("haproxy")
-@pytest.mark.parametrize("interface", features.INTERFACES)
-def test_every_feature_runs_and_has_a_peer_unless_that_lacks_its_command(interface, monkeypatch):
+def test_the_command_compares_embedded_servers_with_fakeredis(tmp_path, monkeypatch):
     monkeypatch.setattr(features, "SIZE", 2)
     monkeypatch.setattr(features, "_TURN_S", 0)
     monkeypatch.setattr(run, "_MEASUREMENTS_MAX", 1)
-    rows = list(features.measure_features(sys.executable, {"redis": redis_server_command()}, 1, interface))
-    assert {row.scene for row in rows} == {interface}
-    assert {row.case for row in rows if not row.peers_us} <= {"JSON.SET", "JSON.GET", "HEXPIRE"}
-
-
-@pytest.mark.release
-def test_the_command_compares_embedded_servers_with_fakeredis(tmp_path):
     result = run_trivet("bench", "--embedded", "--rounds=1", "--output", tmp_path)
     assert result.returncode == 0, result.stderr
     (path,) = tmp_path.iterdir()

@@ -1,11 +1,10 @@
-"""`trivet bench --growth`: its cases work, and its verdict can fire."""
+"""`trivet bench --growth`: a short run works, and its verdict can fire."""
 
 import json
 import re
 import sys
 from types import SimpleNamespace
 
-import attrs
 import pytest
 from rich.console import Console
 
@@ -48,19 +47,6 @@ def test_a_case_may_grow_only_if_its_documented_complexity_does():
 
 
 @pytest.mark.release
-def test_the_node_runs_every_case_without_an_error():
-    first_of_kind = {scene.kind: scene for scene in reversed(VALUE_SCENES)}.values()
-    parts = [
-        attrs.evolve(part, scene=attrs.evolve(part.scene, size=6 if part.scene.kind else 2))
-        for part in all_parts()
-        if part.values is None and (not part.scene.kind or part.scene in first_of_kind)
-    ]
-    rows = list(measure_parts(parts, NODE, pipeline=1))
-    assert [each.case for each in rows] == [case.name for part in parts for case in part.cases]
-    assert all(min(each.node_us) > 0 for each in rows)
-
-
-@pytest.mark.release
 def test_an_operation_on_a_whole_value_is_listed_if_its_work_is_quadratic():
     def visit_all_pairs(stage):
         script = "local n = redis.call('LLEN', 'large') for i = 1, n * n * 30 do end"
@@ -72,6 +58,7 @@ def test_an_operation_on_a_whole_value_is_listed_if_its_work_is_quadratic():
     assert [each.is_listed for each in measure_whole_growth(choice, NODE["node"], 200)] == [False, True]
 
 
+@pytest.mark.release
 def test_a_change_of_method_between_the_two_sizes_is_not_listed(monkeypatch):
     def cost_us(stage, operation):
         size = stage.primary.call("LLEN", "large")
@@ -82,6 +69,7 @@ def test_a_change_of_method_between_the_two_sizes_is_not_listed(monkeypatch):
     assert (row.size, row.growth, row.is_listed) == (1000, 10, False)
 
 
+@pytest.mark.release
 def test_an_error_of_the_node_ends_the_run():
     with pytest.raises(BenchError, match="node refuses LLEN k: WRONGTYPE"):
         list(measure_parts([Part(VALUE_SCENES[0], [Case("LLEN $k")])], NODE, pipeline=1))

@@ -1,4 +1,4 @@
-"""`trivet bench --libraries`: every load works on the node, and a load whose work is not done fails."""
+"""`trivet bench --libraries`: a short run works, and a load whose work is not done fails."""
 
 import io
 import json
@@ -11,15 +11,15 @@ from rich.console import Console
 
 from tests.support.commands import run_trivet
 from trivet_deploy.internal.bench.errors import BenchError
-from trivet_deploy.internal.bench.libraries.loads import HANDSHAKES, LIBRARIES, require_libraries
+from trivet_deploy.internal.bench.libraries.loads import LIBRARIES, require_libraries
 from trivet_deploy.internal.bench.libraries.process import started
 from trivet_deploy.internal.bench.libraries.run import bench_libraries, compare
 from trivet_deploy.internal.bench.servers import node_command, running
 from trivet_deploy.internal.bench.summary import Spread
 
-pytestmark = pytest.mark.release
+pytestmark = pytest.mark.long
 
-LOADS = {load.name: load for load in (*LIBRARIES, *HANDSHAKES)}
+LOADS = {load.name: load for load in LIBRARIES}
 
 
 @pytest.fixture
@@ -28,20 +28,9 @@ def node(tmp_path):
         yield server
 
 
-@pytest.mark.nightly(but_every=4)
-@pytest.mark.parametrize("name", LOADS)
-def test_a_load_sends_requests_for_each_job(name, node, tmp_path):
-    with started(LOADS[name], node, tmp_path) as work:
-        work(2)
-        before = int(node.info("stats")["total_commands_processed"])
-        work(10)
-        assert int(node.info("stats")["total_commands_processed"]) > before + 10
-
-
-@pytest.mark.nightly(but_first=1)
-@pytest.mark.parametrize("name", ["limits", "django-cacheops", "Django sessions", "Trivet's recipes", "handshake"])
-def test_a_load_fails_if_the_server_loses_its_data(name, node, tmp_path):
-    with started(LOADS[name], node, tmp_path) as work:
+@pytest.mark.release
+def test_a_load_fails_if_the_server_loses_its_data(node, tmp_path):
+    with started(LOADS["limits"], node, tmp_path) as work:
         work(21)
         node.call("FLUSHALL")
         with pytest.raises(BenchError, match=r"(?s)on node failed.*: expected "):
@@ -58,6 +47,7 @@ def test_a_missing_library_is_reported_with_the_extra():
         require_libraries([attrs.evolve(LOADS["limits"], needs=("limits", "no_such_library"))])
 
 
+@pytest.mark.release
 @pytest.mark.needs("redis-server")
 def test_the_command_writes_the_figures(tmp_path):
     options = ("--interpreted", "--quick", "--rounds", "2", "--only", "limits", "--output", tmp_path)

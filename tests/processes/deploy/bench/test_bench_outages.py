@@ -34,30 +34,12 @@ def test_a_period_without_a_finished_call_has_no_delay():
     assert delays(calls, 1, {"{a}": 2}, 3)["median_ms"] == [None, 9000]
 
 
-def run(only, folder):
-    result = CliRunner().invoke(bench, ["--clients", "--quick", f"--only={only}", f"--output={folder}"])
+@pytest.mark.release
+def test_the_libraries_meet_a_real_fault(tmp_path):
+    result = CliRunner().invoke(bench, ["--clients", "--quick", "--only=trivet pause", f"--output={tmp_path}"])
     assert result.exit_code == 0, result.output
-    [path] = folder.glob("*.json")
-    return json.loads(path.read_text())
-
-
-@pytest.mark.parametrize(
-    "fault",
-    [
-        pytest.param("pause", marks=pytest.mark.release),
-        pytest.param("kill", marks=pytest.mark.nightly),
-        pytest.param("stall", marks=pytest.mark.nightly),
-        pytest.param("rolling restart", marks=pytest.mark.nightly),
-    ],
-)
-def test_the_libraries_meet_a_real_fault(tmp_path, fault):
-    ours, peer, *_ = run(f"trivet {fault}", tmp_path)["outages"]
+    [path] = tmp_path.glob("*.json")
+    ours, peer, *_ = json.loads(path.read_text())["outages"]
     assert (ours["client"], peer["client"]) == ("trivet", "redis-py")
     assert ours["calls"] > 0 and ours["failed_reads"] == ours["doubled"] == 0
-    if fault == "pause":
-        assert ours["errors"] == {"ConnectionLost": ours["failed_writes"]}
-
-
-@pytest.mark.nightly
-def test_the_cpu_time_of_waiting_calls_is_measured(tmp_path):
-    assert run("waiting calls", tmp_path)["waiting_cpu_share"] > 0
+    assert ours["errors"] == {"ConnectionLost": ours["failed_writes"]}

@@ -12,7 +12,7 @@ from trivet_deploy.internal.bench.growth.peaks import LIMIT_BYTES, Effort, measu
 from trivet_deploy.internal.bench.growth.run import all_parts
 from trivet_deploy.internal.bench.servers import node_command
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 
 def test_a_write_that_keeps_memory_is_listed_on_all_three_nodes():
@@ -25,14 +25,12 @@ def test_a_write_that_keeps_memory_is_listed_on_all_three_nodes():
     assert growing.is_listed
 
 
-@pytest.mark.release
 def test_a_repeated_union_needs_bounded_memory():
     part = attrs.evolve(all_parts("large zset, long")[0], cases=[Case("ZUNIONSTORE result 1 $k")])
     [[peak]] = measure_peaks(part, node_command(sys.executable), Effort(2, 200, 600))
     assert (peak.repeats, peak.is_listed) == (200, False)
 
 
-@pytest.mark.release
 def test_the_command_writes_the_figures(tmp_path):
     done = run_trivet("bench", "--peaks", "--quick", "--interpreted", "--only", "UNLINK", "--output", tmp_path)
     assert "0 of 1 writes" in done.stdout

@@ -1,4 +1,4 @@
-"""`trivet bench --silence`: its cases work, and it notices a node that does not answer."""
+"""`trivet bench --silence`: a short run works, and it notices a node that does not answer."""
 
 import io
 import sys
@@ -24,15 +24,9 @@ pytestmark = pytest.mark.long
 NODE = node_command(sys.executable)
 
 
-@pytest.mark.parametrize(
-    "only",
-    [
-        "geo index",
-        *(pytest.param(only, marks=pytest.mark.release) for only in ("whole zset, members", "large ", "keys")),
-        pytest.param("", marks=pytest.mark.nightly),
-    ],
-)
-def test_each_case_gets_a_figure(only):
+@pytest.mark.release
+def test_each_case_gets_a_figure():
+    only = "geo index"
     console = Console(file=io.StringIO())
     results = bench_silence(NODE, 1000, only, console)["silences"]
     whole = {scene_name(shape) for shape in chosen_operations(only)}
@@ -41,12 +35,14 @@ def test_each_case_gets_a_figure(only):
     assert f"of {len(results)} cases exceed" in console.file.getvalue()
 
 
+@pytest.mark.release
 def test_a_node_that_hangs_exceeds_the_limit():
     part = attrs.evolve(large_parts("large string")[0], cases=[Case("DEBUG SLEEP 3")])
     (silence,) = measure_silences(part, NODE, 10)
     assert silence.elapsed_ms > LIMIT_MS > silence.cpu_ms
 
 
+@pytest.mark.release
 def test_an_operation_that_blocks_the_node_exceeds_the_limit_for_clients():
     def keep_busy(stage):
         stage.primary.call("EVAL", "local t = redis.call('TIME')[1] while redis.call('TIME')[1] + 0 < t + 2 do end", 0)

@@ -17,14 +17,14 @@ from trivet_deploy.internal.bench.training.lessons import LESSONS, School
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.nightly(but_every=4)
 @pytest.mark.release
 @pytest.mark.parametrize("name", LESSONS)
 def test_a_lesson_gets_no_error_and_its_servers_exit_normally(tmp_path, name):
-    LESSONS[name](School(tmp_path, 0.05))
+    LESSONS[name](School(tmp_path, 0.02))
     assert any("ready to exit" in log.read_text() for log in tmp_path.glob("node*.log"))
 
 
+@pytest.mark.release
 def test_a_server_that_could_not_write_its_profile_fails_the_training(tmp_path):
     with running("node", node_command(sys.executable), tmp_path) as server:
         server.process.kill()

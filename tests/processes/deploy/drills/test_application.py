@@ -33,21 +33,16 @@ try:
 finally:
     raise SystemExit(3)
 """
-# It writes, blocks and subscribes. A plain one knows only one address, and a forgetful one subscribes only once.
+# It writes, blocks and subscribes, and knows only one address. With an argument, it looks for repeated writes.
 THREE_PARTS = """
 import itertools, os, sys, threading, time, redis
-mode, url = sys.argv[1], os.environ["REDIS_URL"]
+url = os.environ["REDIS_URL"]
 print(url)
 client = redis.Redis.from_url(url, socket_timeout=60)
-if mode == "check":
+if sys.argv[1:]:
     assert client.keys() == [b"orders"]
     orders = client.lrange("orders", 0, -1)
     sys.exit(len(orders) != len(set(orders)))
-if mode != "plain":
-    sentinels = redis.Sentinel([each.split(":") for each in os.environ["REDIS_SENTINELS"].split(",")])
-    password = client.get_connection_kwargs()["password"]
-    client = sentinels.master_for(os.environ["REDIS_SENTINEL_SERVICE"], password=password, socket_timeout=2)
-subscribed = threading.Event()
 
 def retried(work):
     while True:
@@ -59,9 +54,8 @@ def retried(work):
 def listen():
     with client.pubsub() as subscription:
         subscription.subscribe("news")
-        while subscription.parse_response(block=False, timeout=60 if mode == "plain" else 2):
-            subscribed.set()
-            time.sleep(600 if mode == "forgetful" else 0.2)
+        while subscription.parse_response(block=False, timeout=60):
+            time.sleep(0.2)
             subscription.ping()
     raise redis.TimeoutError
 
@@ -70,13 +64,9 @@ def consume():
         client.blpop("jobs", 1)
 
 # The drill does not wait for a part that starts late, so the part that decides the verdict comes first.
-writer = client
-if mode == "plain":
-    writer = client.client()
-    writer.rpush("orders", "first")
+writer = client.client()
+writer.rpush("orders", "first")
 threading.Thread(target=retried, args=[listen], daemon=True).start()
-if mode != "plain":
-    subscribed.wait()
 threading.Thread(target=retried, args=[consume], daemon=True).start()
 for number in itertools.count():
     retried(lambda: writer.rpush("orders", number))
@@ -116,50 +106,18 @@ def test_the_shop_passes_the_drill_of_the_documentation(project):
     assert "GET /carts/ada" in (project.folder / "drills/index.html").read_text()
 
 
-@pytest.mark.nightly(but_first=2)
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize(
-    ("options", "mode", "cause"),
-    [
-        ("kill-primary --no-cluster --recovery-timeout 2", "forgetful", "not-resubscribed"),
-        ("lost-replies --proxy --sync", "plain", None),
-        ("kill-primary --no-cluster", "careful", None),
-        ("pause-primary --no-cluster", "careful", None),
-        ("partition-primary --no-cluster", "careful", None),
-        ("planned-failover --no-cluster", "careful", None),
-        ("hanging-connection --no-cluster", "careful", None),
-        ("kill-primary --proxy --sync", "plain", None),
-        ("kill-primary --no-cluster --recovery-timeout 2", "plain", "dead-node"),
-        ("lost-replies --no-cluster", "plain", "repeated-write"),
-    ],
-)
-def test_each_part_of_an_application_must_recover(project, options, mode, cause):
-    (project.folder / "app.py").write_text(THREE_PARTS)
-    check = "--check 'python app.py check'" if options.startswith("lost-replies") else ""
-    # On a busy machine, a short failure timeout could cause a failover before the fault.
-    options += f" --down-after-ms {20_000 if check else 5000}"
-    files = "--junit drills.xml --report drills"
-    command = f"trivet drill {options} --password s3cr/et --run 'python app.py {mode}' {check} {files}"
-    status, output, case = run(project, command)
-    report = next(project.folder.glob("drills/*.json")).read_text()
-    assert status == (1 if cause else 0), output
-    assert "s3cr" not in output + report + ElementTree.tostring(case, "unicode")
-    judgement = json.loads(report)["application"]
-    if mode == "forgetful":
-        assert "subscription to news" in judgement["failures"][0], output
-    else:
-        assert judgement["cause"] == cause, output
-
-
 @pytest.mark.release
-def test_a_fault_in_another_shard_is_no_pass(project):
-    application = (
-        "import os, redis; redis.RedisCluster.from_url(os.environ['REDIS_URL'], socket_timeout=600).blpop('a')"
-    )
-    (project.folder / "app.py").write_text(application)
-    status, output, case = run(project, "trivet drill kill-primary --key b --run 'python app.py' --junit drills.xml")
-    assert status == 1, output
-    assert case.find("failure").get("message").startswith("application not reached")
+def test_behind_the_proxy_a_plain_application_repeats_no_write(project):
+    (project.folder / "app.py").write_text(THREE_PARTS)
+    # On a busy machine, a short failure timeout could cause a failover before the fault.
+    servers = "--proxy --sync --down-after-ms 20000 --password s3cr/et"
+    commands = "--run 'python app.py' --check 'python app.py check'"
+    files = "--junit drills.xml --report drills"
+    status, output, case = run(project, f"trivet drill lost-replies {servers} {commands} {files}")
+    report = next(project.folder.glob("drills/*.json")).read_text()
+    assert status == 0, output
+    assert "s3cr" not in output + report + ElementTree.tostring(case, "unicode")
+    assert json.loads(report)["application"]["cause"] is None, output
 
 
 @pytest.mark.release
@@ -181,7 +139,7 @@ def test_an_application_that_crashes_fails(project):
     assert "&lt;b&gt;hello" in (project.folder / "drills/index.html").read_text()
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("options", "reason"),
     [

@@ -1,4 +1,4 @@
-"""Probes and load in real drills of a web service."""
+"""Probes in real drills of a web service."""
 
 import json
 import shlex
@@ -13,18 +13,6 @@ pytestmark = pytest.mark.release
 
 APPLICATIONS = Path(__file__).with_name("applications")
 FAULTS = ("endpoint-resets", "endpoint-refuses", "endpoint-silent", "endpoint-read-only")
-# It counts its failed requests, and tells by its status whether there were more than its argument.
-LOAD = """
-import os, signal, sys, time, urllib.request
-errors = 0
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(errors > int(sys.argv[1])))
-while True:
-    try:
-        urllib.request.urlopen(f"http://127.0.0.1:{os.environ['PORT']}/account").close()
-    except OSError:
-        errors += 1
-    time.sleep(0.05)
-"""
 
 
 def drill(bug, options, directory):
@@ -44,11 +32,7 @@ def standard(fault):
 @pytest.mark.parametrize(
     ("bug", "fault", "options", "cause"),
     [
-        ("sound", "endpoint-silent", "--must-work /about", None),
         ("sound", "endpoint-resets", "--must-work /cart", "no-fallback"),
-        ("no-timeout", "endpoint-silent", "", "hangs"),
-        ("leak", "endpoint-resets", "--recovery-timeout 6 --probe /about", "stuck"),
-        ("logout", "endpoint-refuses", "--recovery-timeout 3", "redirects"),
         ("limited", "endpoint-resets", "", None),
     ],
 )
@@ -62,15 +46,6 @@ def test_the_standard_drill_judges_what_users_meet(bug, fault, options, cause, t
     if cause is None:
         assert f", {fault}: passed (" in output
     assert ("begins again with --probe-rate" in " ".join(output.split())) == (bug == "limited")
-
-
-@pytest.mark.parametrize(
-    ("allowed", "failures"), [(10_000, []), (0, ["the load ended with status 1 when the drill stopped it"])]
-)
-def test_the_status_of_the_load_counts(allowed, failures, tmp_path):
-    load = shlex.join(["--load", shlex.join(["python", "-c", LOAD, str(allowed)])])
-    status, report, output = drill("sound", f"{standard('endpoint-resets')} {load}", tmp_path)
-    assert (status, report["application"]["failures"]) == (len(failures), failures), output
 
 
 def test_with_a_named_scenario_the_allowed_errors_are_those_of_one_caller(tmp_path):

@@ -26,11 +26,8 @@ def run(options, *more):
 
 @pytest.mark.release
 @pytest.mark.timeout(1200)
-@pytest.mark.parametrize(
-    ("faults", "outages", "restarts"),
-    [(3, 1, 1), pytest.param(20, 3, 5, marks=pytest.mark.nightly)],
-)
-def test_a_url_is_enough(faults, outages, restarts):
+def test_a_url_is_enough():
+    faults, outages, restarts = 3, 1, 1
     options = f"--target no-cluster --faults {faults} --outages {outages} --proxy-restarts {restarts}"
     result, rows = run(options, "--arq-dir", str(install_extra_apart("arq")))
     assert {name: counts[1:] for name, counts in rows.items()} == dict.fromkeys(NAMES, [0] * 4), result.output
@@ -101,7 +98,6 @@ with_django.send(3)
 """
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(("view", "found"), [("_add", [1, 3]), ("_take", [1, 2, 3])])
 def test_a_failed_read_of_a_session_is_an_error_and_no_loss(tmp_path, monkeypatch, view, found):
     with start_trivet_node(tmp_path) as node:

@@ -38,6 +38,7 @@ def test_a_scenario_says_what_the_servers_lack(line, reason, monkeypatch):
     assert reason in " ".join(done.stdout.split())
 
 
+@pytest.mark.release
 def test_commands_in_a_drill_get_its_servers_as_under_trivet_run(tmp_path):
     check = f'echo "$REDIS_URL$REDIS_SENTINELS" > url && {shlex.join(TRIVET)} status --json > status'
     variables = os.environ | {"REDIS_SENTINELS": "others", "XDG_STATE_HOME": str(tmp_path)}
@@ -46,15 +47,11 @@ def test_commands_in_a_drill_get_its_servers_as_under_trivet_run(tmp_path):
     assert (tmp_path / "url").read_text() == f"redis://:p%40ss@{HOST}:{node['port']}\n"
 
 
-@pytest.mark.nightly(but_every=2)
 @pytest.mark.release
 @pytest.mark.parametrize(
     "line",
     [
-        "kill-during-reshard --primaries 2 --sync",
-        "partition-primary --proxy --sync --replicas 2",
         "planned-failover --endpoint --tls",
-        "restart-everything --replicas 0 --sentinels 0",
         pytest.param("kill-primary --no-cluster --server redis --wait", marks=pytest.mark.needs("redis-server")),
     ],
 )

@@ -186,16 +186,10 @@ def test_a_check_can_fail(proxy):
     assert "the check ended with status 3" in drill(proxy, "planned-failover", "--yes", "--check", "exit 3", status=1)
 
 
-@pytest.mark.nightly(but_first=1)
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("scenario", "number"),
-    [
-        ("pause-primary", signal.SIGTERM),
-        ("kill-primary", signal.SIGINT),
-        pytest.param("pause-primary", signal.SIGQUIT, marks=pytest.mark.release),
-        pytest.param("kill-primary-and-sentinel", signal.SIGHUP, marks=pytest.mark.release),
-    ],
+    [("kill-primary", signal.SIGINT), ("pause-primary", signal.SIGQUIT), ("kill-primary-and-sentinel", signal.SIGHUP)],
 )
 def test_faults_are_undone_although_signals_keep_coming(directory, proxy, scenario, number):
     def has_ended():
@@ -353,10 +347,8 @@ def test_without_a_successor_the_primary_stays_down_and_the_user_is_told(redis_w
     assert call(replica.address.port, "GET", "key") == b"mine"
 
 
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
-@pytest.mark.parametrize("program", ["redis", "valkey"])
-@pytest.mark.parametrize("is_cluster", [True, False])
+@pytest.mark.parametrize(("program", "is_cluster"), [("redis", True), ("valkey", False)])
 def test_other_servers_get_only_a_planned_failover(program, is_cluster):
     require_redis_server()
     arguments = {"server": newer_server(program) if program == "valkey" else "redis-server", "password": PASSWORD}

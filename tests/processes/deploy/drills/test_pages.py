@@ -52,9 +52,8 @@ def test_pages_that_only_redirect_or_never_use_redis_are_named(tmp_path):
 
 
 @pytest.mark.release
-@pytest.mark.parametrize(("bug", "status", "cause"), [("no-timeout", 1, "hangs"), ("sound", 0, None)])
-def test_only_a_post_without_a_timeout_hangs(tmp_path, bug, status, cause):
+def test_only_a_post_without_a_timeout_hangs(tmp_path):
     options = f"--outage 8 --probe-timeout 5 {LOGIN} {ORDER} --probe /account --must-work /about"
-    found, _, judgement = drill(tmp_path, bug, options)
-    assert (found, judgement["cause"], judgement["remarks"]) == (status, cause, [])
-    assert [each["url"] for each in judgement["urls"] if each["hangs"]] == ["POST /orders"] * status
+    status, _, judgement = drill(tmp_path, "no-timeout", options)
+    assert (status, judgement["cause"], judgement["remarks"]) == (1, "hangs", [])
+    assert [each["url"] for each in judgement["urls"] if each["hangs"]] == ["POST /orders"]

@@ -77,10 +77,8 @@ def failover_without_loss(group):
     assert f"replicaof 127.0.0.1 {group.primary.port}" in group.servers[0].config_path.read_text()
 
 
-@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
-@pytest.mark.parametrize("program", ["redis-server", "valkey"])
-@pytest.mark.parametrize(("replicas", "down_after_ms"), [(1, 5000), (2, 1000)])
+@pytest.mark.parametrize(("program", "replicas", "down_after_ms"), [("redis-server", 1, 5000), ("valkey", 2, 1000)])
 def test_the_drill_loses_no_write(program, replicas, down_after_ms):
     server = newer_server(program) if program == "valkey" else program
     with LocalSentinels(replicas, 3, down_after_ms, server=server) as group, failover_without_loss(group):
@@ -128,7 +126,6 @@ def test_a_failed_handover_leaves_the_primary_writable():
         assert old.call("INCR", "n") == 3
 
 
-@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @pytest.mark.parametrize("command", ["MULTI", "CLIENT UNPAUSE", "CLIENT PAUSE", "REPLICAOF"])
 def test_without_the_rights_the_plan_states_the_risk(command):

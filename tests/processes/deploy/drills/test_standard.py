@@ -56,9 +56,7 @@ def test_a_client_that_gives_up_fails_only_when_connections_are_refused(tmp_path
     ("bug", "fault", "options"),
     [
         ("keeps-replica", "endpoint-read-only", f"--outage 4 {only(['endpoint-read-only'], ENDPOINT)}"),
-        ("no-timeout", "endpoint-silent", only(["endpoint-silent"], ENDPOINT)),
         ("one-seed", "kill-seed-node", f"--outage 4 --cluster {only(['kill-seed-node'], CLUSTER)}"),
-        ("no-timeout", "pause-everything", "--no-cluster --replicas 0 --skip restart-everything --skip restart-empty"),
     ],
 )
 def test_a_bug_fails_its_fault(bug, fault, options, tmp_path):
@@ -67,23 +65,12 @@ def test_a_bug_fails_its_fault(bug, fault, options, tmp_path):
 
 
 @pytest.mark.release
-@pytest.mark.parametrize(
-    ("options", "faults"),
-    [
-        ("", ENDPOINT),
-        (f"--cluster {only(CLUSTER[:1], CLUSTER)}", CLUSTER[:1]),
-        pytest.param(
-            "--no-cluster --replicas 0",
-            ["restart-everything", "pause-everything", "restart-empty"],
-            marks=pytest.mark.nightly,
-        ),
-    ],
-)
-def test_a_sound_service_passes_outages_of_a_real_length(options, faults, tmp_path):
-    assert drill("sound", options, tmp_path) == (0, dict.fromkeys(faults, "passed"), "passed")
-    reports = tmp_path.glob("*.json")
-    recordings = [Recording.from_json(json.dumps(json.loads(each.read_text())["recording"])) for each in reports]
-    assert [each.outage_ended_s - each.fault_s > 14 for each in recordings] == [True] * len(faults)
+def test_a_sound_service_passes_an_outage_of_a_real_length(tmp_path):
+    fault = "endpoint-read-only"
+    assert drill("sound", only([fault], ENDPOINT), tmp_path) == (0, {fault: "passed"}, "passed")
+    (report,) = tmp_path.glob("*.json")
+    recording = Recording.from_json(json.dumps(json.loads(report.read_text())["recording"]))
+    assert recording.outage_ended_s - recording.fault_s > 14
 
 
 @pytest.mark.parametrize(

@@ -82,7 +82,6 @@ def test_work_may_end_if_the_user_says_so(tmp_path):
     assert output.splitlines()[-1].startswith("passed")
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("options", "reason"),
     [

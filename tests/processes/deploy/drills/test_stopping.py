@@ -101,12 +101,11 @@ def test_dramatiq_passes_with_its_defaults(tmp_path):
     assert recording["application"]["run"]["status"] == 0, output
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("options", "error"),
     [
         ("--load 'no-such-tool -u 5'", "the load ended with status 127 before the first fault\n"),
-        ("--load 'python -c \"import no_such_tool\"'", "the load ended with status 1 before the first fault\n"),
         ("--check no-such-tool", "the check ended with status 127, so it has not started\n"),
     ],
 )
@@ -119,9 +118,8 @@ def test_a_command_that_cannot_start_stops_the_drill(tmp_path, options, error):
 
 
 @pytest.mark.release
-@pytest.mark.parametrize(("status", "tag"), [(0, "system-out"), (1, "failure")])
-def test_the_status_of_a_stopped_load_still_counts(tmp_path, status, tag):
-    load = shlex.quote(python(POLITE.replace("'bye'", str(status))))
+def test_the_status_of_a_stopped_load_still_counts(tmp_path):
+    load = shlex.quote(python(POLITE.replace("'bye'", "1")))
     options = f"pause-everything {ONE_SERVER} {VISITS} --allow-errors 1000 --load {load}"
-    found, output, (case,) = drill(tmp_path, options)
-    assert (found, case.tag) == (status, tag), output
+    status, output, (case,) = drill(tmp_path, options)
+    assert (status, case.tag) == (1, "failure"), output

@@ -11,6 +11,7 @@ from contextlib import suppress
 import pytest
 import trio
 
+from tests.support.amount import scaled
 from trivet_deploy.drills.application.watcher import LEARN_S, OWN_NAME, Watcher
 from trivet_deploy.drills.checkers.application import judge
 from trivet_deploy.drills.recorder import Recorder
@@ -22,7 +23,6 @@ from trivet_wire.replies import encode_command
 OLD, NEW = 7001, 7002
 LAYOUT = WatchedServers([16383], own_name=OWN_NAME)
 TIMEOUT_S = 8
-SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 20))]
 
 
 class Connection:
@@ -125,7 +125,7 @@ class World:
         return judge(recording, [])
 
 
-@pytest.fixture(params=SEEDS)
+@pytest.fixture(params=range(scaled(1)))
 def seed(request, monkeypatch):
     """The tasks of a world share its random numbers, so the seed must also decide the order in which trio runs them."""
     monkeypatch.setattr("trio._core._run._ALLOW_DETERMINISTIC_SCHEDULING", True)

@@ -227,7 +227,7 @@ PROBES = [Probe(1, 1.1), Probe(2, 3, "HTTP 500"), Probe(4, 4.1)]
 STOPPED = CommandRecord("shop", 143, 11, was_stopped=True, output=[Line(-1, "hello")])
 
 
-@pytest.mark.long(but_every=3)
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("application", "failure"),
     [

@@ -10,7 +10,7 @@ from redis.cluster import ClusterNode
 from redis.retry import Retry
 
 BUG, URL = sys.argv[1], os.environ["REDIS_URL"]
-OPTIONS = {"retry": Retry(NoBackoff(), 0), "socket_timeout": None if BUG == "no-timeout" else 1}
+OPTIONS = {"retry": Retry(NoBackoff(), 0), "socket_timeout": 1}
 client = redis.Redis.from_url(URL, **OPTIONS)
 refusals = []
 
