@@ -9,7 +9,7 @@ from tests.support.commands import run_trivet
 from tests.support.verdicts import pair_of, run, server_of
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.release
 
 
 def sentinels_of(group):

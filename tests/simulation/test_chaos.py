@@ -163,7 +163,6 @@ def test_each_fault_of_servers_happens_and_ends(kind, sign):
     assert sign in chaos.story
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("seed", range(scaled(1)))
 @pytest.mark.parametrize(("group_class", "replicas"), [(LocalCluster, 1), (LocalSentinels, 1), (LocalSentinels, 2)])
 def test_with_sync_a_patient_client_gets_through_and_loses_nothing(group_class, replicas, seed):

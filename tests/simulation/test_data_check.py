@@ -31,7 +31,7 @@ def no_observation(monkeypatch):
     monkeypatch.setattr("trivet_deploy.cli.check._OBSERVATION_MIN_S", 0)
 
 
-@pytest.fixture(params=["digests", pytest.param("reading", marks=pytest.mark.release(but_every=3))])
+@pytest.fixture(params=["digests", "reading"])
 def method(request, group):
     """Without digests, as on Redis, the check reads all keys."""
     if request.param == "reading":
@@ -114,7 +114,7 @@ def test_a_replica_with_far_more_keys_is_compared_in_small_steps(group, monkeypa
 
 
 @pytest.mark.usefixtures("no_observation")
-@pytest.mark.parametrize("sync", [False, pytest.param(True, marks=pytest.mark.release)])
+@pytest.mark.parametrize("sync", [False, True])
 def test_under_load_only_true_differences_are_named(sync):
     with LocalSentinels(server="simulated", sync=sync) as group:
         primary, replica = pair_of(group)
@@ -125,7 +125,6 @@ def test_under_load_only_true_differences_are_named(sync):
         assert (found.differences, found.skipped, found.rules) == (wanted, {}, set() if sync else {"copies-differ"})
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("is_refused", [False, True])
 def test_without_pauses_a_hot_key_is_not_compared(group, is_refused):
     primary, replica = pair_of(group)
@@ -153,7 +152,6 @@ def test_numbers_of_keys_tell_split_copies_under_load(group):
         assert Verdict(entry(group)).rules == {"copies-differ"}
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("permission", ["-scan", "-getrange", "-hscan", "-function", "resetkeys ~other"])
 def test_what_the_user_may_not_read_is_not_compared(group, permission):
     primary, replica = pair_of(group)

@@ -28,7 +28,6 @@ HARMLESS = (
 )
 
 
-@pytest.mark.release(but_every=4)
 @pytest.mark.parametrize(
     ("system", "state", "rules"),
     [
@@ -46,11 +45,21 @@ def test_the_rules_that_object_to_a_state(system, state, rules):
     assert verdict_and_kill(SYSTEMS[system](), state, "primary") == rules
 
 
-@pytest.mark.nightly(but_every=19)
 @pytest.mark.release
 @pytest.mark.parametrize(
     ("system", "state"),
-    [(system, state) for system in SYSTEMS for state in STATES | (CLUSTER_STATES if "cluster" in system else {})],
+    [
+        *(("sentinels", state) for state in STATES),
+        *(("cluster", state) for state in CLUSTER_STATES),
+        ("cluster", "whole"),
+        ("cluster", "voter restarted"),
+        ("cluster", "replica lagging"),
+        ("synchronous", "replica slow"),
+        ("synchronous", "all restarted"),
+        ("synchronous", "primary reconnected"),
+        ("cluster with sentinels", "failed over"),
+        ("cluster with sentinels", "primary added"),
+    ],
 )
 def test_after_no_problems_any_server_may_die(system, state):
     parts = victims(state, is_cluster="cluster" in system, has_sentinels=system != "cluster")

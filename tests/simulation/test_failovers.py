@@ -90,7 +90,6 @@ def lose_primaries(system, random):
     system.heal()
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("shape", SHAPES, ids=str)
 @pytest.mark.parametrize("seed", range(scaled(1)))
 def test_primaries_that_fail_together_are_replaced(simulate, shape, seed):
@@ -163,7 +162,6 @@ def run_outages(system):
         witness.settle(may_lose=lambda write: True)
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("seed", range(scaled(3)))
 def test_after_any_order_of_kills_and_returns_the_latest_data_is_served(simulate, seed):
     shape = WATCHED_CLUSTER if seed % 5 == 4 else GROUP

@@ -150,7 +150,6 @@ def test_form_does_not_promote_a_replica_without_a_complete_copy(simulate):
     assert promotions == []
 
 
-@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("sentinels", [3, 0])
 @pytest.mark.parametrize("remedy", ["form", "the named command"])
 def test_a_replaced_primary_has_an_old_copy_if_its_successor_has_returned_empty(simulate, sentinels, remedy):

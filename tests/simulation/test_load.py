@@ -38,7 +38,6 @@ def finish(load):
     load.check()
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("shape", [Deployment(), Deployment(shards=2), VOTING], ids=str)
 def test_all_workloads_survive_a_failover(simulate, shape):
     system = simulate(shape)

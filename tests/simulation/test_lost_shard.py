@@ -16,7 +16,7 @@ SLOT = key_slot(b"b")
 SHAPES = [
     pytest.param(Deployment(shards=3, mode="async", sentinels=0), id="votes"),
     pytest.param(Deployment(shards=3, mode="async"), id="async"),
-    pytest.param(Deployment(shards=3, mode="sync"), id="sync", marks=pytest.mark.release),
+    pytest.param(Deployment(shards=3, mode="sync"), id="sync"),
 ]
 
 
@@ -117,7 +117,6 @@ def test_a_shard_that_is_not_lost_is_refused(simulate):
     assert [value(system, key) for key in KEYS] == [b"old"] * 3
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("shape", SHAPES)
 def test_another_shard_that_is_down_keeps_its_slots(simulate, shape):
     system, tools = filled(simulate, shape)
@@ -133,7 +132,6 @@ def test_another_shard_that_is_down_keeps_its_slots(simulate, shape):
     assert_given_up(system)
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("step", ["BUMPEPOCH", "FORGET", "ADDSLOTSRANGE"])
 def test_an_interrupted_call_is_continued(simulate, step):
     system, tools = filled(simulate, Deployment(shards=3, mode="async", sentinels=0))
@@ -155,7 +153,6 @@ def test_an_interrupted_call_is_continued(simulate, step):
     assert_given_up(system)
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("shape", SHAPES)
 def test_keys_that_have_left_the_shard_before_its_loss_stay(simulate, shape):
     system, tools = filled(simulate, shape)
@@ -169,7 +166,6 @@ def test_keys_that_have_left_the_shard_before_its_loss_stay(simulate, shape):
     system.wait_until_whole()
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("shape", SHAPES)
 def test_slots_that_were_moving_to_the_lost_shard_stay_with_their_source(simulate, shape):
     system, tools = filled(simulate, shape)

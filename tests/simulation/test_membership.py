@@ -25,7 +25,6 @@ def join(system, primary):
     return new
 
 
-@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("successor_restarts", [False, True])
 @pytest.mark.parametrize("mode", ["async", "sync"])
 def test_a_replica_that_was_down_while_the_successor_joined_follows_it(simulate, mode, successor_restarts):

@@ -13,7 +13,6 @@ pytestmark = [pytest.mark.interpreted, pytest.mark.long]
 EMPTY_PRIMARY = MENDS["an empty primary without a cluster"]
 
 
-@pytest.mark.nightly(but_every=7)
 @pytest.mark.release
 @pytest.mark.parametrize("name", MENDS)
 def test_a_seed_fails_without_the_mend_and_passes_with_it(name):

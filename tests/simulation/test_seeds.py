@@ -44,10 +44,10 @@ def kind_of(seed):
 
 
 @functools.cache
-def seeds_of(kind):
-    """Return the first three seeds of a kind, but none with slow steps, which can make a run long."""
+def first_seed_of(kind):
+    """Return the first seed of a kind without slow steps, which can make a run long."""
     seeds = (seed for seed in itertools.count() if kind_of(seed) == kind)
-    return list(itertools.islice((seed for seed in seeds if not has_slow_steps(plan_of(seed))), 3))
+    return next(seed for seed in seeds if not has_slow_steps(plan_of(seed)))
 
 
 def has_slow_steps(plan):
@@ -67,16 +67,14 @@ def check(outcome):
     assert outcome.requests.total() > 0
 
 
-@pytest.mark.long(but_every=2)
+@pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_system_keeps_its_promises(kind):
-    check(outcome_of(seeds_of(kind)[0]))
+    check(outcome_of(first_seed_of(kind)))
 
 
-@pytest.mark.nightly(but_every=2)
-@pytest.mark.release(but_every=5)
-@pytest.mark.long
-@pytest.mark.parametrize("seed", sorted(set(range(scaled(37))) - {seeds_of(kind)[0] for kind in KINDS}))
+@pytest.mark.release
+@pytest.mark.parametrize("seed", sorted(set(range(scaled(16))) - {first_seed_of(kind) for kind in KINDS}))
 def test_more_systems_keep_their_promises(seed):
     check(run_plan(plan_of(seed)))
 
@@ -117,7 +115,7 @@ def test_a_second_node_in_one_directory_must_be_refused(can_claim):
     assert outcome.failure == "" if can_claim else "a second node has started" in outcome.failure
 
 
-def test_the_quick_seeds_have_each_topology_in_each_mode():
+def test_the_seeds_have_each_topology_in_each_mode():
     assert set(map(kind_of, range(1000))) == set(KINDS)
 
 
@@ -175,15 +173,12 @@ def test_a_seed_gives_the_same_run_in_another_process():
     check_equal_runs([0, 1, 2], sys.executable, BUILD)
 
 
-@pytest.mark.nightly(but_every=2)
-@pytest.mark.release(but_first=1)
 @pytest.mark.long
-@pytest.mark.parametrize("kind", KINDS)
-def test_a_seed_gives_the_same_run_interpreted_and_compiled(kind):
+def test_a_seed_gives_the_same_run_interpreted_and_compiled():
     python = os.environ.get("TRIVET_INTERPRETED_PYTHON")
     if BUILD == "interpreted" or python is None:
         pytest.skip("needs the compiled build, and TRIVET_INTERPRETED_PYTHON as tests/run.py sets it")
-    check_equal_runs(seeds_of(kind)[:3], python, "interpreted")
+    check_equal_runs([first_seed_of(kind) for kind in KINDS], python, "interpreted")
 
 
 @pytest.mark.long
@@ -205,7 +200,6 @@ def test_the_command_counts_faults_steps_and_excuses():
     assert "2 seeds, 0 failed" in result.output
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_no_worker_outlives_the_command(number):

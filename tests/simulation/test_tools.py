@@ -46,7 +46,7 @@ def test_a_move_waits_only_ten_seconds_for_a_target_that_reports_the_cluster_as_
 
 
 @pytest.mark.parametrize("mode", ["async", "sync"])
-@pytest.mark.long(but_every=2)
+@pytest.mark.long
 def test_a_new_replica_takes_over_and_the_old_primary_leaves(simulate, mode):
     system = simulate(Deployment(shards=2, mode=mode))
     tools, shard = Tools(system.operator), system.shards[0]

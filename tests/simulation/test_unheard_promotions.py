@@ -12,7 +12,6 @@ from trivet_node.cluster.nodes import NEVER
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("promotion", ["election", "takeover", "sentinels"])
 def test_the_returned_primary_keeps_its_slots_and_writes(simulate, promotion, restarts):

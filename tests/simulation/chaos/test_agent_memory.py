@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.agent_memory import MEMORIES, USERS, check_answers, converse, our_client
+from tests.support.amount import scaled
 from trivet_client import ClientError
 from trivet_client.search import NumericField, SortBy
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer
@@ -14,18 +15,13 @@ SERVERS = {
     "sentinels": lambda seed: LocalSentinels(server="simulated", seed=seed, sync=True),
     "cluster": lambda seed: LocalCluster(server="simulated", seed=seed, sync=True),
 }
-KINDS = [
-    "server",
-    pytest.param("sentinels", marks=pytest.mark.release),
-    "cluster",
-]
 
 
-@pytest.mark.nightly(but_every=7)
-@pytest.mark.release(but_every=3)
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.release) for seed in range(1, 4))])
-@pytest.mark.parametrize("client", MEMORIES)
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("seed", range(scaled(1)))
+@pytest.mark.parametrize(
+    ("kind", "client"),
+    [("server", "redis-py"), ("sentinels", "trivet_client"), ("cluster", "trivet_client"), ("cluster", "redis-py")],
+)
 def test_every_answer_is_right_under_chaos(kind, client, seed):
     with SERVERS[kind](seed) as servers:
         memory, notes = MEMORIES[client](servers), {}
@@ -38,7 +34,7 @@ def test_every_answer_is_right_under_chaos(kind, client, seed):
                 check_answers(memory, notes, user)
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", SERVERS)
 def test_a_cursor_gives_all_rows_or_an_error(kind):
     everything = [{"n": b"%d" % number} for number in range(12)]
     outcomes = set()

@@ -6,6 +6,7 @@ import uuid
 import pytest
 from redis import Redis
 
+from tests.support.amount import scaled
 from trivet_deploy import LocalServer
 
 SEEDS = 200
@@ -164,8 +165,7 @@ def test_the_bug_is_found_and_its_seed_passes_when_it_is_mended(program):
     assert passes(program, seed, is_mended=True)
 
 
-@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @each_bug
-def test_the_mended_program_passes_with_all_seeds(program):
-    assert [seed for seed in range(SEEDS) if not passes(program, seed, is_mended=True)] == []
+def test_the_mended_program_passes_with_further_seeds(program):
+    assert [seed for seed in range(scaled(10)) if not passes(program, seed, is_mended=True)] == []

@@ -11,7 +11,6 @@ from tests.simulation.client.applications import break_links, connect, kill_prim
 pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.trivet_sentinels(sync=True)
 @pytest.mark.parametrize("line", ["BRPOP a 8", "BLMPOP 8 1 a LEFT", "XREAD COUNT 1 BLOCK 8000 STREAMS a $"])
 async def test_the_timeout_runs_on_during_a_failover(shell, trivet_sentinels, line):

@@ -55,14 +55,12 @@ async def check_that_only_a_change_aborts(shell, servers, fault, **options):
         assert not machine_of(client).jobs
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.trivet_sentinels(sync=True)
 @pytest.mark.parametrize(("fault", "protocol"), [(break_links, 2), (kill_primary, 3), (fail_over, 3)])
 async def test_behind_sentinels(shell, trivet_sentinels, fault, protocol):
     await check_that_only_a_change_aborts(shell, trivet_sentinels, fault, protocol=protocol)
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.trivet_cluster(sync=True)
 @pytest.mark.parametrize("fault", [break_links, kill_primary, fail_over])
 async def test_in_a_cluster(shell, trivet_cluster, fault):

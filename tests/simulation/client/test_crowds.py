@@ -1,4 +1,4 @@
-"""The client's cost grows with the shards, not with the callers: each kind of call, in each situation."""
+"""The client's cost grows with the shards, not with the callers, also in an outage or a stall."""
 
 import logging
 import time
@@ -12,6 +12,8 @@ from tests.simulation.client.applications import after, connect, stall, together
 from tests.support.client_checks import eventually
 from tests.support.crowds import KINDS, count_costs
 from tests.support.shells import Shell
+
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1), pytest.mark.trivet_cluster(down_after_ms=60_000)]
 
 OUTAGE_S = 15
 # The probe, and the searches for a new primary, cost this much in each second of an outage.
@@ -57,21 +59,7 @@ async def distant(cluster, client):
         yield anyio.lowlevel.checkpoint
 
 
-SITUATIONS = healthy, outage, blocked_loop, distant
 FORMS = "asyncio", "sync", "trio"
-
-
-def cases():
-    """The gate has each kind once with either number of callers, and the release tier has it in each situation."""
-    for row, name in enumerate(KINDS):
-        for column, situation in enumerate(SITUATIONS):
-            for form in FORMS:
-                tier = "long" if column == row % len(SITUATIONS) else "release"
-                if form == FORMS[(row + column) % len(FORMS)]:
-                    yield pytest.param(name, situation, form, 1, marks=getattr(pytest.mark, tier))
-                else:
-                    tier = "nightly"
-                yield pytest.param(name, situation, form, 1000, marks=getattr(pytest.mark, tier))
 
 
 @pytest.fixture
@@ -79,24 +67,21 @@ def shell(request):
     return Shell(request.param)
 
 
-@pytest.mark.trivet_seeds(1)
-@pytest.mark.trivet_cluster(down_after_ms=60_000)
-@pytest.mark.parametrize(("name", "situation", "shell", "callers"), list(cases()), indirect=["shell"])
-async def test_the_cost_is_bounded(shell, trivet_cluster, monkeypatch, caplog, *, name, situation, callers):
+async def check_cost(shell, cluster, monkeypatch, caplog, *, name, situation, callers):
     async def knows_all_replicas():
         await anyio.sleep(0.1)
         return all(shard.replicas for shard in (await client.refresh_topology()).shards)
 
     kind, costs = KINDS[name], count_costs(monkeypatch)
     callers = min(callers, THREADS) if shell.name == "sync" else callers
-    async with connect(shell, trivet_cluster, **kind.options) as client:
+    async with connect(shell, cluster, **kind.options) as client:
         # A replica counts only after it has reported a write.
         await client.flushall()
         await anyio.sleep(1.1)
         await eventually(knows_all_replicas)
         caplog.clear()
         before, started_at = costs(), time.monotonic()
-        async with situation(trivet_cluster, client) as disturb:
+        async with situation(cluster, client) as disturb:
             *results, _ = await together(*kind.calls(shell, client, callers), disturb)
         duration_s = time.monotonic() - started_at
         await anyio.sleep(1.5)
@@ -114,8 +99,32 @@ async def test_the_cost_is_bounded(shell, trivet_cluster, monkeypatch, caplog, *
     assert not any("{a}" in line for line in lines)
 
 
-@pytest.mark.long
-@pytest.mark.trivet_seeds(1)
+@pytest.mark.parametrize(
+    ("name", "situation", "shell", "callers"),
+    [
+        ("command", healthy, "asyncio", 1),
+        ("command", outage, "asyncio", 1000),
+        ("enqueue", blocked_loop, "trio", 1000),
+        ("lock", distant, "sync", 1000),
+        ("scan", outage, "trio", 1),
+        ("script", distant, "asyncio", 1000),
+        ("TokenBucket", outage, "sync", 1000),
+        ("watch", blocked_loop, "sync", 1),
+        ("blocking_pop", healthy, "trio", 1000),
+    ],
+    indirect=["shell"],
+)
+async def test_the_cost_is_bounded(shell, trivet_cluster, monkeypatch, caplog, *, name, situation, callers):
+    await check_cost(shell, trivet_cluster, monkeypatch, caplog, name=name, situation=situation, callers=callers)
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("shell", ["asyncio"], indirect=True)
+@pytest.mark.parametrize("name", KINDS)
+async def test_each_kind_of_call_is_cheap_in_an_outage(shell, trivet_cluster, monkeypatch, caplog, name):
+    await check_cost(shell, trivet_cluster, monkeypatch, caplog, name=name, situation=outage, callers=1000)
+
+
 @pytest.mark.parametrize("shell", FORMS, indirect=True)
 async def test_one_caller_sends_the_source_of_a_missing_script(shell, trivet_server):
     async with connect(shell, trivet_server) as client, trivet_server.clients_slow(10):

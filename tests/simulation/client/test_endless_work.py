@@ -58,7 +58,6 @@ async def test_an_endless_script_stops_only_one_node(shell, trivet_sentinels, de
     await check_one_victim(shell, trivet_sentinels, script, decode_responses=decode_responses)
 
 
-@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("sync", MODES)
 @pytest.mark.parametrize("work", [reading_script, watched_transaction])
 async def test_an_endless_read_stops_only_one_node(shell, trivet_sentinels, sync, work):

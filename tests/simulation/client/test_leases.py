@@ -138,7 +138,6 @@ def group_url(servers, sentinels):
     return f"redis+sentinel://{','.join(f'{host}:{port}' for host, port in sentinels)}/{servers.service_name}"
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.parametrize("has_sentinel", [True, False], ids=["one sentinel", "fixed address"])
 async def test_a_holder_on_the_small_side_of_a_partition_loses_its_lease(shell, trivet_sentinels, has_sentinel):

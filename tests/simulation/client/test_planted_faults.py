@@ -81,7 +81,6 @@ def under_chaos(name, **options):
     return lambda servers: guarantees.under_chaos(SHELL, servers, [getattr(guarantees, name)], **options)
 
 
-@pytest.mark.release(but_every=4)
 @pytest.mark.parametrize(("name", "old", "new", "finding"), IN_SCRIPTS, ids=[row[0] for row in IN_SCRIPTS])
 def test_a_fault_in_a_script_is_found(monkeypatch, name, old, new, finding):
     def register_script(client, source, register=BaseClient.register_script, **options):
@@ -156,7 +155,6 @@ IN_THE_CLIENT = [
 ]
 
 
-@pytest.mark.release(but_every=4)
 @pytest.mark.parametrize("row", IN_THE_CLIENT, ids=[row[1] for row in IN_THE_CLIENT])
 def test_a_fault_in_the_client_is_found(monkeypatch, background_errors, row):
     owner, name, fault, finding = row

@@ -17,7 +17,7 @@ from trivet_client.recipes.shared.failures import CALLERS
 from trivet_client.sync.recipes import Fence
 from trivet_deploy import LocalCluster, LocalServer
 
-pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
+pytestmark = pytest.mark.long
 
 
 @pytest.mark.trivet_seeds(1)

@@ -286,7 +286,6 @@ async def test_subscriptions_that_come_and_go_get_each_message_once(shell, trive
     assert await come_and_go(shell, trivet_sentinels, monkeypatch, [break_links, kill_primary, fail_over]) == 0
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.trivet_cluster(sync=True)
 async def test_subscriptions_that_come_and_go_in_a_cluster_learn_of_each_loss(shell, trivet_cluster, monkeypatch):
     async def move(cluster):

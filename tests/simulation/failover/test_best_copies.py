@@ -7,7 +7,7 @@ from tests.simulation.failover.copies import ALONE, KEYS, VOTING, WATCHED, each,
 from tests.simulation.operating import KEY, demand, promoted_at
 from trivet_deploy.internal.selftest.system import GROUP
 
-pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
+pytestmark = pytest.mark.long
 
 # Longer than a replica may lag, and than the delay of any promotion.
 AWAY_MS = 25_000

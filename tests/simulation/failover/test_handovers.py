@@ -91,10 +91,10 @@ def test_a_coordinated_failover_loses_no_write(simulate, shards, mode):
         system.world.run(2000)
 
 
-@pytest.mark.parametrize("mode", ["async", "sync"])
-@pytest.mark.parametrize("shards", [0, 2])
-@pytest.mark.parametrize("cut_off", ["primary", "sentinel"])
-@pytest.mark.release(but_every=5)
+@pytest.mark.parametrize(
+    ("shards", "mode", "cut_off"),
+    [(0, "async", "primary"), (0, "sync", "sentinel"), (2, "async", "sentinel"), (2, "sync", "primary")],
+)
 def test_a_coordinated_failover_that_fails_changes_nothing(simulate, shards, mode, cut_off):
     system = simulate(attrs.evolve(GROUP_OF_THREE, shards=shards, mode=mode))
     (old, *replicas), (leader, *voters) = system.shards[0], system.sentinels
@@ -259,7 +259,6 @@ def test_a_forced_failover_can_be_aborted(lagging):
     check_replica_goes_on(*lagging)
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("delay_ms", range(0, 80, 10))
 def test_failover_ends_if_synchronous_replication_begins_meanwhile(simulate, delay_ms):
     system = simulate(Deployment(mode="async"))

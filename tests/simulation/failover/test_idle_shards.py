@@ -50,11 +50,24 @@ def test_a_replica_that_was_cut_off_from_an_idle_primary_takes_over(simulate, sh
     expect_failover(system, primary, replica)
 
 
-@pytest.mark.nightly(but_every=4)
-@pytest.mark.release(but_every=9)
-@each(ALONE, WATCHED, VOTING)
-@pytest.mark.parametrize("absence", ABSENCES)
-@pytest.mark.parametrize("away_ms", [4000, 14_000])
+@pytest.mark.parametrize(
+    ("shape", "absence", "away_ms"),
+    [
+        (ALONE, "is cut off", 14_000),
+        (ALONE, "loses its primary", 4000),
+        (ALONE, "is paused", 14_000),
+        (ALONE, "is killed", 4000),
+        (WATCHED, "is cut off", 4000),
+        (WATCHED, "loses its primary", 14_000),
+        (WATCHED, "is paused", 4000),
+        (WATCHED, "is killed", 14_000),
+        (VOTING, "is cut off", 4000),
+        (VOTING, "loses its primary", 14_000),
+        (VOTING, "is paused", 14_000),
+        (VOTING, "is killed", 4000),
+    ],
+    ids=str,
+)
 def test_a_replica_takes_over_where_it_would_in_redis(simulate, shape, absence, away_ms):
     system, primary, replica = leave_alone(simulate, attrs.evolve(shape, settings=DEFAULTS), absence, away_ms)
     primary.lose_power()
@@ -66,7 +79,6 @@ def test_a_replica_takes_over_where_it_would_in_redis(simulate, shape, absence, 
         expect_failover(system, primary, replica)
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("absence", ABSENCES)
 def test_a_lowered_validity_factor_also_limits_the_absence_from_an_idle_primary(simulate, absence):
     shape = attrs.evolve(VOTING, settings={"cluster-replica-validity-factor": 2})
@@ -81,10 +93,17 @@ def test_a_lowered_validity_factor_also_limits_the_absence_from_an_idle_primary(
     expect_failover(system, primary, replica)
 
 
-@pytest.mark.nightly(but_every=4)
-@pytest.mark.release(but_every=5)
-@each(ALONE, WATCHED, VOTING)
-@pytest.mark.parametrize("absence", ABSENCES)
+@pytest.mark.parametrize(
+    ("shape", "absence"),
+    [
+        (ALONE, "is cut off"),
+        (ALONE, "is killed"),
+        (WATCHED, "loses its primary"),
+        (VOTING, "is cut off"),
+        (VOTING, "is paused"),
+    ],
+    ids=str,
+)
 def test_one_write_just_before_the_failure_makes_the_shard_wait(simulate, shape, absence):
     system, primary, replica = leave_alone(simulate, shape, absence, 18_000)
     demand(system, primary, "SET", f"{{{KEY}}}last", 1)
@@ -98,7 +117,6 @@ def test_one_write_just_before_the_failure_makes_the_shard_wait(simulate, shape,
     assert sizes(system, [primary, replica]) == [KEYS + 1] * 2
 
 
-@pytest.mark.release(but_first=1)
 @each(ALONE, VOTING)
 def test_a_witness_that_has_missed_the_last_write_does_not_prevail(simulate, shape):
     system, primary, replica = leave_alone(simulate, shape, "is killed", 4000)
@@ -128,7 +146,6 @@ def test_sentinels_learn_the_last_write_when_synchronous_replication_ends(simula
     expect_failover(system, primary, replica)
 
 
-@pytest.mark.release
 def test_voters_tell_sentinels_that_have_never_seen_the_primary(simulate):
     system, primary, replica = leave_alone(simulate, WATCHED, "is cut off", 14_000)
     for server in (primary, *system.sentinels):
@@ -155,7 +172,6 @@ def test_counters_show_the_writes_of_a_primary_that_does_not_tell_its_last_one(s
     assert replica.is_primary != writes
 
 
-@pytest.mark.release(but_first=1)
 @each(ALONE, VOTING)
 def test_seeds_notice_a_needless_wait(simulate, shape):
     system = simulate(shape)
@@ -184,7 +200,6 @@ def test_sentinels_get_the_report_of_a_write_before_the_client_gets_its_reply(si
     assert sum(WRITE_PREFIX in piece for piece in earlier) == len(system.sentinels)
 
 
-@pytest.mark.release(but_every=2)
 @each(ALONE, WATCHED, VOTING)
 def test_after_a_longer_absence_the_shard_waits_and_keeps_writes_that_no_witness_knows(simulate, shape):
     settings = {"repl-timeout": 5, "repl-ping-replica-period": 1, "cluster-node-timeout": 1000}

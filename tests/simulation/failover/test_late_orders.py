@@ -65,7 +65,6 @@ def test_a_replica_that_has_not_answered_since_the_primary_is_down_gets_no_promo
     assert_primary_stays(system)
 
 
-@pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("shape", SHAPES, ids=str)
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_promotion_that_waits_in_a_partition_is_not_delivered_after_it(simulate, shape, is_killed):

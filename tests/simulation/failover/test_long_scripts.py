@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from tests.simulation.operating import KEY, between, logged_at, pipeline, promoted_at, send
-from trivet_deploy.internal.selftest.seeds.heavy_work import WORKS, check_heavy_work
+from trivet_deploy.internal.selftest.seeds.heavy_work import check_heavy_work
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 
 pytestmark = pytest.mark.long
@@ -50,10 +50,19 @@ def test_a_busy_primary_is_not_suspected(simulate, shape):
     assert system.call(replica, "DBSIZE") == 1
 
 
-@pytest.mark.nightly(but_every=3)
-@pytest.mark.release(but_every=3)
-@pytest.mark.parametrize("work", WORKS)
-@pytest.mark.parametrize("shape", [*SHAPES, WITHOUT_STOPWATCH], ids=str)
+@pytest.mark.parametrize(
+    ("shape", "work"),
+    [
+        (Deployment(shards=2, mode="async"), "a script"),
+        (Deployment(shards=2), "a transaction"),
+        (Deployment(mode="async"), "a pipeline"),
+        (Deployment(), "many clients"),
+        (Deployment(shards=3, sentinels=0, mode="async"), "a transaction"),
+        (WITHOUT_STOPWATCH, "a pipeline"),
+        (WITHOUT_STOPWATCH, "many clients"),
+    ],
+    ids=str,
+)
 def test_heavy_work_makes_no_node_suspect(simulate, shape, work):
     system = simulate(shape)
     began_ms = system.world.now_ms
@@ -97,7 +106,6 @@ def test_links_that_sentinels_open_during_a_slow_script_are_answered_during_late
     check_heavy_work(system, "a transaction", Random(0))
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("shape", SHAPES, ids=str)
 def test_a_replica_takes_over_after_the_long_work_of_its_dead_primary(simulate, shape):
     system = simulate(shape)

@@ -11,7 +11,7 @@ from trivet_deploy.internal.selftest.system import GROUP
 from trivet_deploy.servers.simulated_host.servers import BUS_PORT
 from trivet_wire.connection import encode_request
 
-pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
+pytestmark = pytest.mark.long
 
 UNWATCHED = attrs.evolve(ALONE, sentinels=0)
 # Longer than every delay after which a replica is promoted.
@@ -512,9 +512,10 @@ def test_a_primary_that_is_emptied_just_after_failover_does_not_replace_its_succ
     assert sizes(system, system.nodes) == [KEYS, KEYS]
 
 
-@pytest.mark.nightly(but_every=3)
-@pytest.mark.parametrize("gap_ms", [0, 2, 5, 20, 300, 900, 1100, 1300])
-@pytest.mark.parametrize("priority", [200, 0])
+@pytest.mark.parametrize(
+    ("gap_ms", "priority"),
+    [(0, 200), (0, 0), (2, 200), (5, 0), (20, 200), (300, 0), (900, 200), (1100, 0), (1300, 200)],
+)
 def test_sentinel_failover_just_after_failover_loses_nothing(simulate, gap_ms, priority):
     system = simulate(attrs.evolve(ALONE, replicas=2), gap_ms)
     primary, _, target = system.nodes

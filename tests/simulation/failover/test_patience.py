@@ -54,7 +54,6 @@ def check_replaced(system, ending):
 
 
 @pytest.mark.parametrize("shape", [PLAIN, SYNC, WATCHED, WATCHED_SYNC, VOTING], ids=str)
-@pytest.mark.release(but_every=2)
 def test_a_busy_primary_is_replaced_after_twenty_seconds(simulate, shape):
     system = simulate(shape)
     primary, replica, *_ = system.nodes
@@ -83,7 +82,6 @@ def test_sentinel_failover_does_not_wait_for_the_work(simulate, shape):
 
 @pytest.mark.parametrize("options", [(), ("FORCE",), ("TAKEOVER",)], ids=str)
 @pytest.mark.parametrize("shape", [VOTING, WATCHED_SYNC], ids=str)
-@pytest.mark.release(but_every=2)
 def test_cluster_failover_does_not_wait_for_the_work(simulate, shape, options):
     system = simulate(shape)
     replica = system.nodes[1]

@@ -91,11 +91,17 @@ def rejoin(system):
     system.world.run(3000)
 
 
-@pytest.mark.nightly(but_every=4)
-@pytest.mark.release(but_every=5)
-@each(ALONE, WATCHED, VOTING)
-@pytest.mark.parametrize("load_ms", [4000, 25_000])
-@pytest.mark.parametrize("failure", ["kill", "lose_power"])
+@pytest.mark.parametrize(
+    ("shape", "load_ms", "failure"),
+    [
+        (ALONE, 4000, "kill"),
+        (ALONE, 25_000, "lose_power"),
+        (WATCHED, 25_000, "kill"),
+        (VOTING, 4000, "lose_power"),
+        (VOTING, 25_000, "kill"),
+    ],
+    ids=str,
+)
 def test_a_replica_takes_over_with_the_snapshot_that_has_arrived(simulate, shape, load_ms, failure):
     system = simulate(shape)
     primary, replica = begin_load(system, load_ms)

@@ -123,7 +123,6 @@ def test_the_old_primary_accepts_no_write_while_its_successor_is_silent(simulate
     assert system.call(old, "GET", "newer") == b"1"
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("absent_ms", [0, 4200, 4800, 5500, 8000])
 def test_the_old_primary_is_promoted_once_if_its_successor_stays_away(simulate, absent_ms):
     system = replaced_primary_and_successor(simulate, (f"sentinel stale-replica-delay {GROUP} 5000",))

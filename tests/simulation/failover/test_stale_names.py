@@ -22,7 +22,7 @@ def increment(system):
     ("roles", "down_ms"),
     [
         pytest.param((0, 1), 5000, id="after-a-failover"),
-        pytest.param((0, 0), 100, id="two-primaries-at-once", marks=pytest.mark.release),
+        pytest.param((0, 0), 100, id="two-primaries-at-once"),
     ],
 )
 def test_both_nodes_can_take_over_once_their_names_are_right(simulate, monkeypatch, roles, down_ms):

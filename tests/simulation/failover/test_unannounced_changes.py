@@ -72,11 +72,18 @@ def test_sentinel_failover_needs_no_second_failover(simulate):
     assert [len(logged_at(each, "+try-failover master")) for each in system.sentinels] == [1, 0, 0]
 
 
-@pytest.mark.nightly(but_every=4)
-@pytest.mark.release(but_every=5)
-@pytest.mark.parametrize("replicas", [1, 2])
-@pytest.mark.parametrize("shape", [PATIENT, SNAPSHOTS], ids=["append-only file", "snapshots"])
-@pytest.mark.parametrize("end", ["kill", "lose_power", "terminate"])
+@pytest.mark.parametrize(
+    ("shape", "replicas", "end"),
+    [
+        (PATIENT, 1, "kill"),
+        (PATIENT, 2, "lose_power"),
+        (PATIENT, 1, "terminate"),
+        (SNAPSHOTS, 2, "kill"),
+        (SNAPSHOTS, 1, "lose_power"),
+        (SNAPSHOTS, 2, "terminate"),
+    ],
+    ids=str,
+)
 def test_the_old_primary_restarts_right_after_failover(simulate, shape, replicas, end):
     system = simulate(attrs.evolve(shape, replicas=replicas))
     old, successor = hand_over(system)

@@ -54,7 +54,6 @@ def block_bus(system, node):
     return system.world.network.block(pairs, node.state.myself.bus_port)
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("coverage", ["yes", "no"])
 @pytest.mark.parametrize("mode", ["async", "sync"])
 def test_sentinels_replace_a_primary_whose_bus_port_is_blocked(simulate, mode, coverage):

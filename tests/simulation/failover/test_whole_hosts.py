@@ -42,12 +42,9 @@ def lose(system, host, fault):
             server.storage.wipe()
 
 
-@pytest.mark.nightly(but_every=4)
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
-    "fault", ["disk", *(pytest.param(each, marks=pytest.mark.release) for each in ("network", "power"))]
+    ("form", "fault"), [("cluster", "disk"), ("cluster", "network"), ("primary", "disk"), ("primary", "power")]
 )
-@pytest.mark.parametrize("form", FORMS)
 def test_the_host_with_most_primaries_is_lost_three_times(simulate, form, fault):
     system = simulate(FORMS[form])
     shards = len(system.shards)

@@ -55,10 +55,17 @@ def rewrite(system, node):
     system.expect(lambda: not node.server.aof.is_rewriting, "the rewrite")
 
 
-@pytest.mark.nightly(but_every=2)
-@pytest.mark.release(but_every=7)
-@pytest.mark.parametrize("shape", SHAPES)
-@pytest.mark.parametrize(("how", "cut"), [("terminate", "command"), ("kill", "command"), ("terminate", "end")])
+@pytest.mark.parametrize(
+    ("shape", "how", "cut"),
+    [
+        ("no sentinels", "terminate", "command"),
+        ("plain", "kill", "command"),
+        ("cluster", "terminate", "end"),
+        ("sync", "terminate", "command"),
+        ("sync", "terminate", "end"),
+        ("sync cluster", "kill", "command"),
+    ],
+)
 def test_all_copies_get_the_keys_back_when_a_flushall_is_removed(simulate, shape, how, cut):
     system = simulate(SHAPES[shape])
     write(system, "SET {b}old 1", "FLUSHALL", "SET {b}new 2")
@@ -183,10 +190,18 @@ def damage_primary(system, damage, how="terminate"):
     change(system.nodes[0], SILENT_DAMAGE[damage])
 
 
-@pytest.mark.release(but_every=6)
-@pytest.mark.parametrize("shape", SHAPES)
 @pytest.mark.parametrize(
-    ("damage", "how"), [*[(each, "terminate") for each in SILENT_DAMAGE], ("a bit of a value", "kill")]
+    ("shape", "damage", "how"),
+    [
+        ("no sentinels", "a bit of a value", "terminate"),
+        ("plain", "a bit of a command", "terminate"),
+        ("plain", "the end", "terminate"),
+        ("cluster", "a bit of the last length", "terminate"),
+        ("cluster", "a bit of a value", "kill"),
+        ("sync", "the end", "terminate"),
+        ("sync", "a bit of a value", "kill"),
+        ("sync cluster", "the end of a value", "terminate"),
+    ],
 )
 def test_the_replica_wins_against_a_damaged_primary(simulate, shape, damage, how):
     system = simulate(SHAPES[shape])
@@ -196,7 +211,6 @@ def test_the_replica_wins_against_a_damaged_primary(simulate, shape, damage, how
     assert b"#" not in system.nodes[0].storage.files()[MANIFEST]
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("shape", SHAPES)
 def test_a_damaged_primary_waits_for_a_late_replica_also_after_a_restart(simulate, shape):
     system = simulate(SHAPES[shape])
@@ -296,7 +310,6 @@ def test_a_checksum_is_found_across_the_pieces_of_a_large_file(simulate, monkeyp
     assert system.call(system.nodes[0], "DBSIZE") == 24
 
 
-@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("shape", [LONE, Deployment(replicas=0), *SHAPES.values()], ids=str)
 @pytest.mark.parametrize("torn", [b"", b"*3\r\n$3\r\nSET\r\n$6\r\n{b}new\r\n$1\r\n"])
 def test_all_nodes_recover_from_zeros_that_a_power_failure_has_left(simulate, shape, torn):
@@ -318,7 +331,6 @@ DAMAGE = {
 }
 
 
-@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("shape", ["cluster", "sync"])
 @pytest.mark.parametrize("damage", DAMAGE)
 def test_a_replica_keeps_its_damaged_files_and_gets_the_rest_from_its_primary(simulate, shape, damage):

@@ -266,7 +266,6 @@ RULES = {
 }
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("seed", range(scaled(5)))
 def test_no_history_changes_the_data(seed):
     with contextlib.closing(ScriptedWorld(seed)) as world:

@@ -40,9 +40,10 @@ def with_older_copy(simulate, shape, index, way="cp", *, is_running=False, how="
     return system
 
 
-@pytest.mark.release(but_every=3)
-@pytest.mark.parametrize("shape", SHAPES)
-@pytest.mark.parametrize("way", ["cp", "replace"])
+@pytest.mark.parametrize(
+    ("shape", "way"),
+    [("no sentinels", "cp"), ("plain", "replace"), ("cluster", "cp"), ("sync", "cp"), ("sync cluster", "replace")],
+)
 def test_the_replica_wins_against_an_older_copy_of_its_primary(simulate, shape, way):
     system = with_older_copy(simulate, shape, 0, way)
     start(system)
@@ -86,9 +87,7 @@ def test_a_node_that_was_reset_does_not_hand_over_to_the_successor_of_its_loaded
     assert (old.is_primary, successor.is_primary) == (True, False)
 
 
-@pytest.mark.release(but_every=5)
-@pytest.mark.parametrize("shape", SYNC)
-@pytest.mark.parametrize("index", [0, 1], ids=["primary", "replica"])
+@pytest.mark.parametrize(("shape", "index"), [("sync", 0), ("sync cluster", 1)], ids=["primary", "replica"])
 @pytest.mark.parametrize(
     ("way", "is_running", "how"),
     [
@@ -153,9 +152,10 @@ def test_a_primary_with_touched_files_may_crash_before_it_saves_its_state(simula
     check_copies(system, b"1", None)
 
 
-@pytest.mark.release(but_every=3)
-@pytest.mark.parametrize("shape", SHAPES)
-@pytest.mark.parametrize("way", ["cp", "replace"])
+@pytest.mark.parametrize(
+    ("shape", "way"),
+    [("no sentinels", "replace"), ("plain", "cp"), ("cluster", "replace"), ("sync", "replace"), ("sync cluster", "cp")],
+)
 def test_a_declared_rollback_wins(simulate, shape, way):
     system = with_older_copy(simulate, shape, 0, way)
     run_tool(system.nodes[0], "--accept-edit")

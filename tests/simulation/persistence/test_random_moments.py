@@ -11,6 +11,7 @@ import gc
 import attrs
 import pytest
 
+from tests.support.amount import scaled
 from tests.support.moments import Reports, data_in_memory, history_of, library, now_ms, restored_data, with_history
 from trivet_deploy.admin.undo import history as history_module
 from trivet_deploy.admin.undo import journal, shards
@@ -267,9 +268,7 @@ def check_lost_disks(run, directory):
                 assert is_equal or "stands in" in " ".join(reports.notes), f"other data at {at_ms} without {lost}"
 
 
-@pytest.mark.nightly(but_every=5)
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("seed", range(16))
+@pytest.mark.parametrize("seed", range(scaled(len(SHAPES))))
 def test_a_restore_has_the_data_of_its_moment(simulate, tmp_path, seed):
     run = Run(simulate(SHAPES[seed % len(SHAPES)], seed)).play()
     assert len(run.noted) >= 5
@@ -278,9 +277,7 @@ def test_a_restore_has_the_data_of_its_moment(simulate, tmp_path, seed):
     check_skimming(run, tmp_path)
 
 
-@pytest.mark.nightly(but_every=4)
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(scaled(3)))
 def test_after_a_step_of_a_clock_a_restore_has_the_right_data_or_refuses(simulate, tmp_path, seed):
     run = Run(simulate(SHAPES[1 + seed % 3], seed)).play(["step_clock", "outlast_steps"])
     refusals = {}

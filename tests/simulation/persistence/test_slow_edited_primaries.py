@@ -7,7 +7,7 @@ from tests.simulation.persistence.stored_files import run_tool
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.connection import encode_request
 
-pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
+pytestmark = pytest.mark.long
 
 SHAPES = [
     Deployment(),

@@ -38,7 +38,7 @@ def in_transaction(library, node, line):
     return pipeline(library.system, node, ["MULTI"], line.split(), ["EXEC"])[-1][0]
 
 
-@pytest.mark.long(but_every=3)
+@pytest.mark.long
 @pytest.mark.parametrize(
     "steps",
     [

@@ -4,14 +4,13 @@ import pytest
 
 from tests.simulation.search.library import Library
 from tests.simulation.search.seeded import SHAPES, Run, run_seed
+from tests.support.amount import scaled
 from trivet_node.server.search.cluster import answers, plans
 
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.nightly(but_every=9)
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", range(scaled(len(SHAPES))))
 def test_a_search_equals_a_plain_scan(seed):
     counts = run_seed(seed)
     assert counts["answered"] > 10

@@ -34,7 +34,6 @@ RULES = {
 }
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("rule", RULES)
 def test_a_seed_fails_without_the_rule_and_passes_with_it(rule):
     assert run_plan(RULES[rule].first_failure().plan).failure == ""

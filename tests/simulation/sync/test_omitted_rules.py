@@ -198,7 +198,6 @@ def play(stage: Stage, rule: Rule) -> None:
 
 
 # Some rules share a scenario.
-@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize(
     "name", list({(rule.scenario, str(rule.shape)): name for name, rule in RULES.items()}.values())
 )
@@ -219,7 +218,6 @@ def omit(rule: Rule, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rule.owner, rule.name, lambda *arguments, **named: rule.omission(real, *arguments, **named))
 
 
-@pytest.mark.release(but_every=3)
 @pytest.mark.interpreted
 @pytest.mark.parametrize("name", RULES)
 def test_the_checks_fail_without_the_rule(simulate, name: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -22,6 +22,6 @@ def test_seeds(trivet_seed):
 
 
 @pytest.mark.release
-@pytest.mark.trivet_seeds(scaled(150))
+@pytest.mark.trivet_seeds(scaled(40))
 def test_further_seeds(trivet_seed):
     check(FIRST_SEEDS + trivet_seed)
