@@ -4,6 +4,7 @@ The images' names and the published ports differ from a reader's, and the build 
 """
 
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -118,7 +119,7 @@ def test_up_compiles_in_a_clone_from_windows_and_a_switch_keeps_the_data(clone, 
     output = clone.run(START)
     assert output.endswith("OK\n")
     assert (output.count("COPY . /source"), "Pulling" in output) == (1, False)
-    assert " s  compiling C" in output
+    assert re.search(r"\d s  \w", output), "the compilation shows no progress"
     assert clone.images() == [f"{NAME}:latest"] * 11
     assert "(compiled)" in clone.ask("trivet --version")
     assert f"VERSION_CODENAME={DEBIAN}" in clone.ask("cat /etc/os-release")

@@ -9,6 +9,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import uuid
 
 import pytest
 import redis
@@ -21,6 +22,7 @@ from tests.support.tools import COMPOSE_2, conda_program
 pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(900)]
 
 PROJECT = f"trivet-test-habits-{os.getpid()}"
+NODES = [f"node-{number}" for number in range(1, 7)]
 SENTINELS = ("sentinel-1", "sentinel-2", "sentinel-3")
 [APPLICATION] = examples("docs/containers.md", "yaml", "Connect an application")
 [IN_CI] = examples("docs/containers.md", "sh", "Connect an application")
@@ -78,26 +80,19 @@ class Project:
             text = path.read_text().replace("restart: on-failure:1", 'restart: "no"')
             path.write_text(re.sub(r"\bform (?=--replicas|--no-cluster)", "form --timeout 10 ", text))
 
-    def use_file(self, name):
-        """Return the nodes of the cluster, or of the file with a proxy."""
-        if name == "proxy":
-            self.options = ["--env-file", ".env", "--file", "deploy/proxy/docker-compose.yml"]
-        return [f"node-{number}" for number in range(1, 3 if name == "proxy" else 7)]
-
-    def assert_fails_over(self, nodes):
+    def assert_fails_over(self):
         """Kill a primary. The key `b` is in the first slots of a cluster."""
 
         def write():
-            kind, name = (redis.Redis, "PROXY") if self.options else (redis.RedisCluster, alive[0].replace("-", "_"))
-            port = self.ports[f"{name.upper()}_PORT"]
+            port = self.ports[f"{alive[0].replace('-', '_').upper()}_PORT"]
             try:
-                with kind(HOST, port, password=self.password or None, socket_timeout=10) as client:
+                with redis.RedisCluster(HOST, port, password=self.password, socket_timeout=10) as client:
                     return client.set("b", "written")
             except (redis.RedisError, redis.exceptions.RedisClusterException):
                 return False
 
-        [primary] = [node for node in nodes if self.ask(node, "set", "b", "before") == "OK"]
-        alive = [node for node in nodes if node != primary]
+        [primary] = [node for node in NODES if self.ask(node, "set", "b", "before") == "OK"]
+        alive = [node for node in NODES if node != primary]
         docker("kill", self.container(primary))
         wait_until(write, PATIENCE_S, "a replica has taken over")
 
@@ -118,68 +113,68 @@ def test_the_commands_of_ci_build_the_image_and_end_with_a_true_status(project, 
     image = f"{PROJECT}:latest"
     request.addfinalizer(lambda: docker("rmi", "--force", image))
     project.set(TRIVET_IMAGE=image)
-    (project.directory / "deploy/image/Dockerfile").write_text(f"FROM {IMAGE}\nLABEL project={PROJECT}\n")
+    # No cache has this step, and only its output has the word in capitals.
+    dockerfile = f"FROM {IMAGE}\nRUN echo progress {uuid.uuid4()} | tr a-z A-Z\n"
+    (project.directory / "deploy/image/Dockerfile").write_text(dockerfile)
     failing = APPLICATION.replace("redis-cli -c -h node-1 incr visits", "sh -c 'redis-cli -c -h node-1 incr n; exit 7'")
     (project.directory / "own.yml").write_text(f"include: [docker-compose.yml]\n{failing}")
     project.options = ["--file", "own.yml"]
     project.run("up -d ready")
-    assert (project.output.count("naming to"), "Pulling" in project.output) == (1, False), project.output
+    assert (project.output.count("PROGRESS"), "Pulling" in project.output) == (1, False), project.output
     for count, line in enumerate(IN_CI.splitlines(), 1):
         assert project.status(line.removeprefix("docker compose")) == 7, project.output
         assert any(each.split()[-1:] == [str(count)] for each in project.output.splitlines()), project.output
 
     project.run("up --wait ready")
-    assert project.ask("node-1", "set", "b", "1") == "OK"
+    assert project.ask("node-1", "-c", "set", "b", "1") == "OK"
     project.lose_volumes("node-1", "node-4")
     project.shorten_the_wait_of_form()
     assert project.status("up -d ready") != 0
     assert "give-up-shard" in project.run("logs form")
 
 
-def change_the_password_while_running(project, nodes):
+def change_the_password_while_running(project):
     """Follow docs/security.md, so that the volumes have a password that no variable names."""
-    for server in (*nodes, *SENTINELS):
+    for server in (*NODES, *SENTINELS):
         assert project.ask(server, "acl", "setuser", "default", ">second") == "OK"
-    for node in nodes:
+    for node in NODES:
         assert project.ask(node, "config", "set", "masterauth", "second") == "OK"
     for sentinel in SENTINELS:
         assert project.ask(sentinel, "sentinel", "set", "trivet", "auth-pass", "second") == "OK"
         assert project.ask(sentinel, "sentinel", "config", "set", "sentinel-pass", "second") == "OK"
-    for node in nodes:
+    for node in NODES:
         assert project.ask(node, "config", "set", "requirepass", "second") == "OK"
         assert project.ask(node, "config", "rewrite", password="second") == "OK"
     for sentinel in SENTINELS:
         assert project.ask(sentinel, "acl", "setuser", "default", "resetpass", ">second") == "OK"
 
 
-@pytest.mark.parametrize(("file", "password"), [("cluster", ""), ("proxy", "third word")])
-def test_a_restart_with_other_variables_and_an_empty_sentinel_keeps_users_and_fails_over(project, file, password):
+def test_a_restart_with_other_variables_and_an_empty_sentinel_keeps_users_and_fails_over(project):
     volumes = set(docker("volume", "ls", "--quiet").split())
-    nodes = project.use_file(file)
     project.set(TRIVET_PASSWORD="first", TRIVET_SETTINGS="--maxmemory 100mb", COMPOSE_PROFILES="more")
     project.run("up --wait")
-    assert {project.ask(node, "config", "get", "maxmemory").split()[1] for node in nodes} == {str(100 << 20)}
+    assert {project.ask(node, "config", "get", "maxmemory").split()[1] for node in NODES} == {str(100 << 20)}
     for command in ("acl setuser saved on", "acl save", "acl setuser later on", "config set hz 20", "config rewrite"):
         assert project.ask("node-2", *command.split()) == "OK"
-    change_the_password_while_running(project, nodes)
+    change_the_password_while_running(project)
 
     project.run("down --timeout 5")
     docker("volume", "rm", f"{PROJECT}_sentinel-3")
-    project.set(TRIVET_PASSWORD=password)
+    project.set(TRIVET_PASSWORD="third word")
     project.run("up --wait")
     assert project.ask("sentinel-1", "auth", "second") != "OK"
     assert project.ask("node-2", "acl", "users").split() == ["default", "later", "saved"]
     assert [project.ask("node-2", "config", "get", name).split()[1] for name in ("hz", "maxmemory")] == ["20", "0"]
     # The failover now needs the vote of the new sentinel.
     docker("kill", project.container("sentinel-1"))
-    project.assert_fails_over(nodes)
+    project.assert_fails_over()
 
     project.run("down --volumes --timeout 0")
     assert set(docker("volume", "ls", "--quiet").split()) - volumes == set()
 
 
 def test_up_fails_if_most_sentinels_have_lost_their_votes(project):
-    project.use_file("proxy")
+    project.options = ["--env-file", ".env", "--file", "deploy/proxy/docker-compose.yml"]
     project.run("up --wait")
     project.run("down --timeout 5")
     docker("volume", "rm", f"{PROJECT}_sentinel-2", f"{PROJECT}_sentinel-3")

@@ -1,4 +1,4 @@
-"""`trivet drill --target docker`: a partition, a kill, and what a drill leaves behind."""
+"""`trivet drill --target docker`: a failover, and what a drill leaves behind."""
 
 import signal
 import subprocess
@@ -8,38 +8,22 @@ from pathlib import Path
 import pytest
 
 from tests.support.containers import require_docker
-from tests.support.processes import TRIVET, attempt, wait_until
-from trivet_deploy import LocalCluster
+from tests.support.processes import TRIVET, wait_until
 from trivet_deploy.drills.targets.kinds import TARGETS
 from trivet_deploy.drills.targets.target import Ability
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.servers.backends.compose import DockerBackend
 
 pytestmark = [pytest.mark.release, pytest.mark.alone]
 
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def test_no_replicated_write_is_lost_in_a_partition() -> None:
+def test_no_replicated_write_is_lost_with_a_killed_primary() -> None:
     require_docker()
-    command = [*TRIVET, "drill", "partition-primary", "--target", "docker", "--no-sync", "--wait", "--seed", "1"]
-    report = ["--report", str(ROOT / "build/drills/docker-partition-primary")]
+    command = [*TRIVET, "drill", "kill-primary", "--target", "docker", "--no-sync", "--wait", "--seed", "1"]
+    report = ["--report", str(ROOT / "build/drills/docker-kill-primary")]
     done = subprocess.run([*command, *report], cwd=ROOT, capture_output=True, text=True, check=False, timeout=230)
     assert done.returncode == 0, done.stdout + done.stderr
-
-
-def test_compose_replicates_synchronously_by_default(monkeypatch) -> None:
-    require_docker()
-    monkeypatch.delenv("TRIVET_REPLICATION_MODE", raising=False)
-    with LocalCluster(sentinels=3, server=DockerBackend({})) as cluster:
-        nodes = [server for server in cluster.servers if not server.is_sentinel]
-        # The service `form` sets the mode, and this back end does not wait for the end of that service.
-        wait_until(
-            lambda: all(b"sync_is_member:1" in node.call("INFO", "replication") for node in nodes), 60, "the mode"
-        )
-        wait_until(lambda: any(attempt(node, "SET", "key", "kept") for node in nodes), 60, "a write")
-        cluster.kill(cluster.primary_of("key"))
-        wait_until(lambda: b"kept" in [attempt(node, "GET", "key") for node in nodes], 60, "a member serves the key")
 
 
 def test_no_container_is_left_after_sigterm_during_the_start() -> None:

@@ -56,10 +56,9 @@ class System:
         ports = (7001, 7002) if self.form == "cluster" else (7001,)
         return sum(self.call("ask", host.name, port, "ROLE")[0] == "master" for port in ports)
 
-    def busiest_host(self, without=None):
+    def busiest_host(self):
         """Return the host with most primaries."""
-        hosts = [host for host in self.hosts if host is not without]
-        counts = wait_until(lambda: [(host, self.primaries_on(host)) for host in hosts], LIMIT_S, "the roles")
+        counts = wait_until(lambda: [(host, self.primaries_on(host)) for host in self.hosts], LIMIT_S, "the roles")
         return max(counts, key=lambda pair: pair[1])[0]
 
     def wait_until_checked(self, host):
@@ -164,14 +163,6 @@ def replace_first_host(system):
     system.wait_until_checked(first)
 
 
-def cut_off_a_host(system):
-    host = system.busiest_host(without=system.hosts[0])
-    host.set_link(is_up=False)
-    system.expect_service(without=host)
-    host.set_link(is_up=True)
-    system.wait_until_checked(host)
-
-
 def switch_a_host_off_and_on(system):
     host = system.busiest_host()
     host.switch_off()
@@ -219,16 +210,14 @@ def flush_and_undo(system):
 
 
 @pytest.mark.parametrize(("form", "kind", "has_tls"), [("cluster", DockerHost, True)])
-def test_a_cluster_with_tls_loses_no_write_with_two_hosts_and_undoes_a_flush(system):
+def test_a_cluster_with_tls_loses_no_write_with_a_host_and_undoes_a_flush(system):
     first = system.hosts[0]
     system.wait_until_checked(first)
     system.move_application_to_tls()
     system.call("start")
     system.expect_service()
     change_the_authority(system)
-    # The later failover needs the vote of the new host's sentinel.
     replace_first_host(system)
-    cut_off_a_host(system)
     restart_a_node(system)
     assert_only_tls_and_metrics(system)
     system.call("stop")

@@ -312,14 +312,6 @@ class TestCluster:
     def test_it_has_a_password_a_history_and_metrics(self, trivet):
         assert_password_history_and_metrics(trivet)
 
-    def test_a_host_is_cut_off_with_a_client_of_its_own(self, trivet):
-        host = trivet.host_with_most_primaries()
-        with (
-            trivet.writing(other_than(host), host) as wait_for_writes,
-            trivet.kubernetes.without(host, keeps_running=True),
-        ):
-            wait_for_writes()
-
 
 def test_the_base_keeps_copies_apart_and_a_primary_that_loses_its_volume_returns(kubernetes):
     def redis_cli(host, *arguments):

@@ -87,9 +87,9 @@ class Kubernetes:
             sys.stdout.write(self.attempt(*command).stdout)
 
     @contextmanager
-    def without(self, host: str, *, keeps_running: bool = False) -> Iterator[None]:
-        """Switch a machine off for the block, or only cut it off. Either way, its peers hear nothing more."""
-        self._order("cut-off" if keeps_running else "switch-off", host)
+    def without(self, host: str) -> Iterator[None]:
+        """Switch a machine off for the block. Its peers hear nothing more."""
+        self._order("switch-off", host)
         try:
             yield
         finally:
