@@ -4,8 +4,8 @@
 
 All programs are the real ones. Each machine is a containerd and a kubelet with mounts of their own. They share one
 network namespace, which has no link to the outside. The volumes are folders that every machine can mount.
-It prints one line when the programs have started. Then it reads lines such as `switch-off host-a`, and confirms each. It
-removes everything when its standard input ends.
+It prints one line when the programs have started. Then it reads lines such as `switch-off host-a`, and confirms each.
+It removes everything when its standard input ends.
 """
 
 import json
