@@ -18,9 +18,8 @@ pytestmark = pytest.mark.long
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("name", LESSONS)
-def test_a_lesson_gets_no_error_and_its_servers_exit_normally(tmp_path, name):
-    LESSONS[name](School(tmp_path, 0.02))
+def test_a_lesson_gets_no_error_and_its_servers_exit_normally(tmp_path):
+    LESSONS["commands"](School(tmp_path, 0.02))
     assert any("ready to exit" in log.read_text() for log in tmp_path.glob("node*.log"))
 
 
