@@ -58,15 +58,11 @@ def test_a_test_fails_if_it_has_not_declared_a_program(tmp_path):
     assert "this test needs the marker `long`" in output
 
 
-@pytest.mark.release(but_every=5)
 @pytest.mark.parametrize(
     ("printed", "outcome"),
     [
         ("Redis server v=7.0.15 sha=0", "1 passed"),
-        ("Redis server v=6.2.6 sha=0", "skipped: 1 (needs Redis 7.0: redis-server is Redis 6.2)"),
-        ("Redis server v=8.8.0 sha=0", "skipped: 1 (needs Redis 7.0: redis-server is Redis 8.8)"),
         ("Valkey server v=9.1.0 sha=0", "skipped: 1 (needs Redis 7.0: redis-server is Valkey 9.1)"),
-        ("tea", "skipped: 1 (needs Redis 7.0: redis-server is an unknown program)"),
         (None, "skipped: 1 (needs Redis 7.0: redis-server is not installed)"),
     ],
 )

@@ -59,7 +59,7 @@ def test_tools_take_loopback_addresses_beside_another_host(hosts):
     assert a.call(7001, "-c", "GET", "a") == "v"
 
 
-@pytest.mark.nightly
+@pytest.mark.release
 def test_a_cluster_that_announces_no_addresses_is_watched_from_both_hosts(hosts):
     a, b = hosts
     for host, port in ((a, 7001), (a, 7002), (b, 7001), (b, 7002)):
@@ -102,7 +102,7 @@ while True:
 """
 
 
-@pytest.mark.long(but_first=1)
+@pytest.mark.long
 @pytest.mark.parametrize("failure", ["silent", "failing"])
 def test_all_connect_while_the_name_server_fails(hosts, tmp_path, failure):
     a, b = hosts

@@ -79,7 +79,6 @@ def shard(running, request):
         request.node.add_report_section("teardown", name, text)
 
 
-@pytest.mark.release(but_first=1)
 def test_either_node_serves_alone(shard):
     primary, replica = shard.settle()
     shard.kill(primary)

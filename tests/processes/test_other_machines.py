@@ -108,6 +108,7 @@ def test_a_plain_node_cannot_join(hosts, lines, password, remedy, way_in):
     wait_until_linked(member, stranger)
 
 
+@pytest.mark.release
 def test_a_node_that_requires_no_secret_admits_a_plain_one(hosts):
     a, b = hosts
     member = Server(a, 7001, *CLUSTER, "--requirepass", "word", "--cluster-secret-required", "no", password="word")
@@ -149,6 +150,7 @@ def test_open_links_outlast_a_password_that_is_replaced_at_once(hosts):
         wait_until_linked(*nodes)
 
 
+@pytest.mark.release
 def test_a_cluster_with_a_password_is_upgraded_node_by_node(hosts):
     release, login = install(RELEASES[-1]), ("--requirepass", "word", "--masterauth", "word")
     first, second = nodes = [Server(host, 7001, *CLUSTER, *login, password="word", version=release) for host in hosts]
@@ -173,6 +175,7 @@ def test_a_cluster_with_a_password_is_upgraded_node_by_node(hosts):
     assert first.received() == 0
 
 
+@pytest.mark.release
 def test_a_required_secret_excuses_no_member_even_if_it_is_the_password(hosts):
     member, other = nodes = [Server(host, 7001, *CLUSTER, *OPEN) for host in hosts]
     other.call("CLUSTER", "MEET", A, 7001)
@@ -187,6 +190,7 @@ def test_a_required_secret_excuses_no_member_even_if_it_is_the_password(hosts):
     wait_until_linked(*nodes)
 
 
+@pytest.mark.release
 def test_a_sentinel_serves_another_machine_only_with_a_password(hosts):
     a, b = hosts
     lines = ["sentinel monitor m 127.0.0.1 7001 1", "sentinel auth-pass m word"]
@@ -215,6 +219,7 @@ def logins(node):
     return int(node.call("INFO", "commandstats").partition("cmdstat_auth:calls=")[2].partition(",")[0]) - node.calls
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("role", ["replica", "sentinel", "proxy", "migrate"])
 def test_a_password_goes_only_to_a_server_whose_certificate_has_its_name(hosts, role):
     a, b = hosts
@@ -250,6 +255,7 @@ def test_a_password_goes_only_to_a_server_whose_certificate_has_its_name(hosts, 
         server.stop()
 
 
+@pytest.mark.release
 def test_nodes_with_certificates_of_their_names_form_a_cluster_and_move_slots(hosts):
     _, b = hosts
     authority, nodes = trustme.CA(), []
@@ -268,6 +274,7 @@ def test_nodes_with_certificates_of_their_names_form_a_cluster_and_move_slots(ho
     wait_until(lambda: second.call("GET", "b") == "v", TIMEOUT_S, "the slot has moved")
 
 
+@pytest.mark.release
 def test_members_that_know_each_other_by_address_accept_an_announced_host_name(hosts):
     authority, nodes = trustme.CA(), []
     for host, name in zip(hosts, ADDRESSES, strict=True):

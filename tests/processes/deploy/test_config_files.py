@@ -48,14 +48,10 @@ def test_files_of_editors_read_as_clean_ones(tmp_path, module, form):
     assert "the café\n".encode("latin-1" if form in ("Latin-1", "Windows") else "utf-8") in config.read_bytes()
 
 
-@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-be"])
+@pytest.mark.release
 @pytest.mark.parametrize(
-    ("module", "directive"),
-    [
-        *((module, "") for module in (*REWRITE, "trivet_proxy")),
-        *((module, "aclfile") for module in REWRITE),
-        ("trivet_node", "include"),
-    ],
+    ("module", "directive", "encoding"),
+    [("trivet_node", "include", "utf-16"), ("trivet_sentinel", "aclfile", "utf-16-be"), ("trivet_proxy", "", "utf-16")],
 )
 def test_a_file_in_utf_16_is_refused_by_its_name(tmp_path, module, directive, encoding):
     config, wide = tmp_path / "server.conf", tmp_path / "wide.conf"

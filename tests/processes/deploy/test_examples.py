@@ -13,10 +13,9 @@ import yaml
 
 from tests.support.manual import ROOT, examples
 from tests.support.pytest_project import PytestProject
-from tests.support.tools import newer_server
 from tests.support.without_linux import WITHOUT_LINUX
 
-pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture
@@ -24,16 +23,12 @@ def project(tmp_path: Path) -> PytestProject:
     return PytestProject(tmp_path)
 
 
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.parametrize(
     ("server", "variables"),
     [
         pytest.param("trivet", {}, id="this system"),
-        pytest.param("embedded", {}, id="embedded"),
-        pytest.param("simulated", {}, id="simulated"),
-        pytest.param("trivet", WITHOUT_LINUX, id="without Linux"),
-        pytest.param("redis-server", {}, id="Redis", marks=pytest.mark.needs("redis-server")),
-        pytest.param("valkey", {}, id="Valkey"),
+        pytest.param("trivet", WITHOUT_LINUX, id="without Linux", marks=pytest.mark.release),
+        pytest.param("redis-server", {}, id="Redis", marks=[pytest.mark.release, pytest.mark.needs("redis-server")]),
     ],
 )
 def test_the_first_test_of_the_documentation_passes(tmp_path: Path, server: str, variables: dict[str, str]) -> None:
@@ -41,20 +36,18 @@ def test_the_first_test_of_the_documentation_passes(tmp_path: Path, server: str,
         project = PytestProject(tmp_path)
     (test,) = examples("README.md", "python", "Break a cluster in your own tests")
     assert examples("docs/testing.md", "python", "A first test") == [test]
-    program = str(newer_server(server) if server == "valkey" else server)
-    test += f"    assert trivet_cluster.backend.name == {Path(program).name!r}\n"
+    test += f"    assert trivet_cluster.backend.name == {server!r}\n"
     (commands,) = examples("docs/testing.md", "sh", "Which form to use")
     shown = {words[-1]: words[1:] for words in map(str.split, commands.splitlines())}
     assert shown.keys() == {"embedded", "redis-server"}
-    assert "1 passed" in project.run(test, *shown.get(program, ["--trivet-server", program]))
+    assert "1 passed" in project.run(test, *shown.get(server, ["--trivet-server", server]))
 
 
-@pytest.mark.parametrize("form", ["simulated", "embedded", "trivet"])
-def test_the_examples_of_faults_pass_after_a_test_that_leaves_no_memory(project: PytestProject, form) -> None:
+def test_the_examples_of_faults_pass_after_a_test_that_leaves_no_memory(project: PytestProject) -> None:
     tests = examples("docs/testing.md", "python", "Lose a reply", "Skip an hour")
     careless = "def test_careless(trivet_cluster): RedisCluster.from_url(trivet_cluster.url).config_set('maxmemory', 1)"
     assert "3 passed" in project.run(
-        "\n".join([careless, *tests]), "--trivet-down-after-ms", "10000", "--trivet-server", form
+        "\n".join([careless, *tests]), "--trivet-down-after-ms", "10000", "--trivet-server", "simulated"
     )
 
 

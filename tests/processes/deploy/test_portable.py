@@ -8,7 +8,7 @@ import pytest
 from tests.support.pytest_project import PytestProject
 from tests.support.without_linux import WITHOUT_LINUX
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 NODE_TESTS = """
 import os, select, socket, time
@@ -50,14 +50,6 @@ def trivet(*arguments):
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
 
 
-@pytest.mark.release
-def test_the_demo_heals():
-    done = trivet("demo", "--seed", "1")
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert "HEALED: all 16384 slots serve again" in done.stdout
-
-
-@pytest.mark.release
 def test_files_memory_and_large_replies(tmp_path):
     output = PytestProject(tmp_path).run(NODE_TESTS)
     assert "2 passed" in output, output

@@ -5,6 +5,7 @@ import sys
 
 import pytest
 
+from tests.support.amount import scaled
 from tests.support.manual import ROOT
 from tests.support.pytest_project import PytestProject
 
@@ -12,12 +13,11 @@ pytestmark = pytest.mark.long
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("seeds", [9, pytest.param(50, marks=pytest.mark.nightly)])
 @pytest.mark.parametrize("library", ["rq", "celery"])
-def test_a_crash_loses_an_order_unless_it_is_sent_again(tmp_path, library, seeds):
+def test_a_crash_loses_an_order_unless_it_is_sent_again(tmp_path, library):
     project = PytestProject(tmp_path)
     shutil.copytree(ROOT / "examples/queues", project.folder, dirs_exist_ok=True)
-    options = f"--trivet-seeds={seeds}", "--show-capture=no"
+    options = f"--trivet-seeds={scaled(9)}", "--show-capture=no"
     output = project.run_command(sys.executable, "-m", "pytest", f"test_{library}.py", *options)
     assert "1 failed, 1 passed" in output
     assert "work crashed" in output

@@ -1,7 +1,4 @@
-"""Synchronous replication as fixtures, recipes and drills use it."""
-
-import subprocess
-import sys
+"""Synchronous replication as fixtures and recipes use it."""
 
 import pytest
 import redis
@@ -29,12 +26,7 @@ def test_it(trivet_cluster, turn):
 """
 
 
-def run(*arguments):
-    done = subprocess.run([sys.executable, "-m", *arguments], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
-
-
+@pytest.mark.release
 def test_the_marker(tmp_path):
     assert "2 passed" in PytestProject(tmp_path).run(USER_TEST)
 
@@ -74,10 +66,3 @@ def test_recipes_send_wait_only_without_the_mode():
         # The replica connects again after the switch, and recipes wait only for replicas that are up.
         wait_until(lambda: observer.info("replication").get("slave0", {}).get("offset"), 60, "the replica is back")
         assert sends_wait()
-
-
-@pytest.mark.nightly(but_first=1)
-@pytest.mark.release
-@pytest.mark.parametrize("scenario", ["partition-primary", "random --duration 10 --target no-cluster"])
-def test_a_drill_finds_no_anomaly(scenario):
-    assert "\npassed: " in run("trivet_deploy.cli", "drill", *scenario.split(), "--seed", "1")

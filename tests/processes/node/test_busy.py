@@ -33,11 +33,9 @@ def test_a_sentinel_connects_with_tls_and_a_password(tmp_path, request):
             assert [replies.readline().split()[0] for _ in range(4)] == [b"+OK", b"+OK", b"-BUSY", b"+PONG"]
 
 
-@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
-@pytest.mark.parametrize("sentinels", [3, 0])
-def test_a_primary_with_an_endless_transaction_is_replaced(sentinels):
-    with LocalCluster(sentinels=sentinels, down_after_ms=3000) as cluster:
+def test_a_primary_with_an_endless_transaction_is_replaced():
+    with LocalCluster(sentinels=3, down_after_ms=3000) as cluster:
         old, (new,) = cluster.primary_of("cart"), cluster.replicas_of("cart")
         with redis.Redis(HOST, old.port, socket_timeout=60) as client:
             client.mset({f"{{cart}}{number}": number for number in range(20_000)})
@@ -56,12 +54,10 @@ def test_a_primary_with_an_endless_transaction_is_replaced(sentinels):
         cluster.kill(old)
 
 
-@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
-@pytest.mark.parametrize("sync", [True, False])
-def test_the_proxy_does_not_send_an_endless_transaction_to_the_next_primary(sync):
+def test_the_proxy_does_not_send_an_endless_transaction_to_the_next_primary():
     with (
-        LocalSentinels(proxy=True, sync=sync, down_after_ms=3000, settings={"busy-failover-timeout": 4000}) as servers,
+        LocalSentinels(proxy=True, sync=True, down_after_ms=3000, settings={"busy-failover-timeout": 4000}) as servers,
         redis.Redis.from_url(servers.proxy_url, socket_timeout=60) as client,
         socket.create_connection((HOST, client.get_connection_kwargs()["port"]), 60) as worker,
         worker.makefile("rb") as replies,

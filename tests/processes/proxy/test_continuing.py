@@ -80,6 +80,7 @@ def test_each_message_arrives_once_and_in_order(proxied, tmp_path):
             assert received == list(range(len(published) + 1))
 
 
+@pytest.mark.release
 def test_redis_py_waits_through_an_outage_that_is_longer_than_its_timeout(proxied):
     servers, proxy = proxied
     url = f"redis://{HOST}:{proxy.port}"

@@ -20,7 +20,7 @@ def test_a_script_outlasts_the_proxy_and_the_primary(tmp_path):
             assert client.evalsha(sha, 0) == 1
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize("sync", [True, False])
 def test_min_replicas_to_write_refuses_no_write_in_a_failover(tmp_path, sync):
     with (

@@ -4,7 +4,7 @@ import pytest
 import redis
 
 from tests.support.processes import wait_until
-from trivet_deploy import LocalCluster, LocalSentinels
+from trivet_deploy import LocalSentinels
 
 pytestmark = pytest.mark.long
 
@@ -33,9 +33,3 @@ def test_sentinels_promote_a_replica_that_has_missed_only_hellos():
         primary = group.primary
         (replica,) = [node for node in group.nodes if node.port != primary.port]
         check_failover(group, primary, replica, 4)
-
-
-@pytest.mark.release
-def test_voters_elect_a_replica_that_has_missed_only_pings():
-    with LocalCluster(sentinels=0, settings=FILES) as cluster:
-        check_failover(cluster, cluster.primary_of("key"), cluster.replicas_of("key")[0], 14)

@@ -1,11 +1,10 @@
 """Faults that have cost a whole shard, with real processes and asynchronous replication.
 
-tests/simulation/failover/test_only_copies.py and test_best_copies.py have their variants.
+tests/simulation/failover/test_only_copies.py and test_best_copies.py have their variants, and further faults.
 """
 
 import contextlib
 import shutil
-import signal
 
 import pytest
 
@@ -13,8 +12,6 @@ from tests.support.clusters import form_cluster
 from tests.support.processes import HOST, free_port, start_sentinel, start_trivet_node, wait_until
 from tests.support.tcp_proxy import TcpProxy, unchanged
 from trivet_wire.addresses import BUS_PORT_OFFSET
-from trivet_wire.connection import ErrorReply
-from trivet_wire.lineage import parse_lineage
 from trivet_wire.reply_parsing import as_dict, info_fields
 
 pytestmark = pytest.mark.long
@@ -134,58 +131,6 @@ def test_a_replica_that_copies_another_shard_does_not_take_it_over(store):
 
 
 @pytest.mark.release
-def test_a_replica_that_was_paused_waits_for_its_primary(store):
-    store.as_cluster()
-    fill(store.primary, A)
-    store.wait_for_keys(KEYS)
-    store.replica.send_signal(signal.SIGSTOP)
-    # More than the sockets hold.
-    for number in range(KEYS):
-        assert store.primary.call("SET", f"{A}large{number}", bytes(300_000)) == b"OK"
-    offset = int(info(store.primary)["last_write_offset"])
-
-    def has_seen_all(sentinel):
-        names = [as_dict(group)[b"name"] for group in sentinel.call("SENTINEL", "MASTERS")]
-        replicas = [as_dict(each) for name in names for each in sentinel.call("SENTINEL", "REPLICAS", name)]
-        return any(parse_lineage(each.get(b"missed-position", b":0").decode())[0].offset >= offset for each in replicas)
-
-    wait_until(lambda: all(map(has_seen_all, store.sentinels)), PATIENCE_S, "the sentinels see the later offset")
-    store.primary.kill()
-    store.replica.send_signal(signal.SIGCONT)
-    store.wait_for_the_wait()
-    store.primary.start()
-    store.wait_for_keys(2 * KEYS)
-
-
-@pytest.mark.release
-def test_sentinels_that_have_died_with_the_primary_promote_its_replica(store):
-    store.as_cluster()
-    fill(store.primary, A)
-    store.wait_for_keys(KEYS)
-    for server in (*store.sentinels, store.primary):
-        server.kill()
-    wait_until(lambda: int(info(store.replica).get("master_link_down_since_seconds", 0)) >= 28, PATIENCE_S, "28 s pass")
-    for sentinel in store.sentinels:
-        sentinel.start()
-    fill(store.replica, f"{A}later")
-    assert store.replica.call("DBSIZE") == 2 * KEYS
-
-
-@pytest.mark.release
-def test_sentinels_with_their_first_files_find_the_primary(store):
-    store.as_group()
-    store.primary.kill()
-    fill(store.replica, A)
-    store.primary.start()
-    store.wait_for_keys(KEYS)
-    for sentinel in store.sentinels:
-        sentinel.kill()
-    store.watch("monitor", 1, 1)
-    assert [int(each[b"port"]) for each in store.groups()] == [store.replica.port] * 3
-    fill(store.replica, B)
-    store.wait_for_keys(2 * KEYS)
-
-
 def test_a_primary_that_dies_during_the_first_copy_returns_with_all_keys(store):
     store.as_cluster()
     fill(store.primary, A)
@@ -202,6 +147,7 @@ def test_a_primary_that_dies_during_the_first_copy_returns_with_all_keys(store):
     store.wait_for_keys(KEYS)
 
 
+@pytest.mark.release
 def test_everything_restarts_and_the_primary_is_last(store):
     store.as_cluster()
     fill(store.primary, A)
@@ -217,48 +163,12 @@ def test_everything_restarts_and_the_primary_is_last(store):
     store.wait_for_keys(2 * KEYS)
 
 
-def test_a_replica_replaces_a_primary_that_restarts_with_an_empty_directory(store):
-    store.as_cluster()
-    fill(store.primary, A)
-    store.wait_for_keys(KEYS)
-    restart_empty(store.primary)
-    wait_until(lambda: store.replica.call("GET", f"{A}7") == b"7", PATIENCE_S, "the replica serves")
-    assert store.replica.call("DBSIZE") == KEYS
-
-
 def test_without_a_cluster_the_data_of_an_emptied_primary_stay_in_service(store):
     store.as_group()
     fill(store.primary, A)
     store.wait_for_keys(KEYS)
     restart_empty(store.primary)
     store.wait_for_keys(KEYS)
-
-
-def test_sentinel_failover_just_after_failover_loses_no_write(store):
-    target = store.as_group(replicas=2).replica
-    assert target.call("CONFIG", "SET", "replica-priority", 200) == b"OK"
-    assert store.primary.call("FAILOVER", "TO", HOST, target.port) == b"OK"
-    wait_until(lambda: info(store.primary)["role"] == "slave" and is_following(store.primary), PATIENCE_S, "FAILOVER")
-    reply = store.sentinels[0].call("SENTINEL", "FAILOVER", "g")
-    assert reply == b"OK" or str(reply).startswith("INPROG")
-    acknowledged = 0
-
-    def has_settled():
-        nonlocal acknowledged
-        with contextlib.suppress(OSError):
-            if not isinstance(count := target.call("INCR", "count"), ErrorReply):
-                acknowledged = count
-        primaries = [node.port for node in store.nodes if info(node)["role"] == "master"]
-        return [int(each[b"port"]) for each in store.groups()] == primaries * 3
-
-    def retried():
-        # A failover closes the clients of the nodes.
-        with contextlib.suppress(OSError):
-            return has_settled()
-
-    wait_until(retried, PATIENCE_S, "the sentinels name the only primary")
-    counts = [b"%d" % acknowledged] * 3
-    wait_until(lambda: [node.call("GET", "count") for node in store.nodes] == counts, PATIENCE_S, "all have the count")
 
 
 class Firewall:

@@ -18,7 +18,7 @@ from tests.support.forked_commands import run_forked
 from tests.support.processes import HOST, free_port, start_sentinel, start_trivet_node, wait_until
 from trivet_wire.connection import ErrorReply
 
-pytestmark = pytest.mark.nightly
+pytestmark = pytest.mark.release
 
 
 def send(node, *request):

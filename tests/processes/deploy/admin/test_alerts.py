@@ -120,6 +120,7 @@ def test_a_lost_exporter_does_not_hide_that_the_others_have_no_metrics(tmp_path:
     assert_passes(tmp_path, tests)
 
 
+@pytest.mark.release
 def test_tiles_are_green_only_while_the_exporter_answers(tmp_path: Path) -> None:
     names = ("node_up", "snapshot_ok", "aof_write_ok", "aof_rewrite_ok", "sentinel_primary_up")
     good = {f'trivet_{name}{{instance="e"}}': 1 for name in names}
@@ -166,6 +167,7 @@ def scraped(samples: list[FleetSample]) -> dict[str, str]:
     return {name: " ".join(values) for name, values in series.items()}
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("calls_per_s", "hellos_per_s", "operations_per_s", "commands"),
     [

@@ -36,7 +36,7 @@ def wait_for(port: int, status: int, *rules: str) -> None:
     wait_until(is_found, 40, f"the check finds {rules}")
 
 
-@pytest.fixture(params=["trivet", "redis"])
+@pytest.fixture(params=["trivet", pytest.param("redis", marks=pytest.mark.release)])
 def cluster(request: pytest.FixtureRequest) -> Iterator[RunningCluster]:
     if request.param == "redis":
         with kit_cluster("redis", 10_000) as running:
@@ -48,7 +48,6 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[RunningCluster]:
             yield running
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.long
 def test_faults_of_a_cluster(cluster: RunningCluster) -> None:
     primary, replica, other = cluster.primary_port(b"a"), cluster.replica_port(b"a"), cluster.primary_port(b"b")

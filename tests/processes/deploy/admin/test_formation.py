@@ -82,6 +82,7 @@ async def test_a_timeout_names_the_missing_condition(nodes: list[ServerProcess])
     assert f"node-{nodes[1].port}:" in str(raised.value)
 
 
+@pytest.mark.release
 async def test_forming_reports_a_silent_node_and_continues_later(tmp_path, monkeypatch):
     monkeypatch.setattr(formation, "_WAVE", 2)
     call = ServerConnection.call

@@ -101,6 +101,7 @@ def set_own_key(node: ServerProcess) -> str:
     return next(key for key in "abc" if node.call("SET", key, "kept") == b"OK")
 
 
+@pytest.mark.release
 def test_add_node_chooses_a_primary_on_another_host_and_warns_of_one_on_the_same(tmp_path: Path) -> None:
     with nodes_on(tmp_path, "abab") as nodes:
         first, _, third, fourth = names(nodes)
@@ -125,6 +126,7 @@ def test_any_text_can_name_a_zone(tmp_path: Path) -> None:
         assert known_places(nodes[1]) == expected
 
 
+@pytest.mark.release
 def test_a_watching_form_takes_a_node_back_that_has_lost_its_files(tmp_path: Path) -> None:
     with nodes_on(tmp_path, "abab") as nodes:
         command = [*TRIVET, "form", "--watch", *names(nodes)]

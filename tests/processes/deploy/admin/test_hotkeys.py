@@ -117,6 +117,7 @@ def test_the_hot_keys_of_a_cluster(ports: list[int]) -> None:
     assert [call(port, "HOTKEYS", "GET") for port in ports] == [None, None]
 
 
+@pytest.mark.release
 def test_an_interruption_prints_the_counts_and_stops_the_sessions(ports: list[int]) -> None:
     with traffic(ports[0], [[b"LLEN", HOT]] * 50):
         command = [*TRIVET, "hotkeys", f"{HOST}:{ports[0]}", "--seconds", "60", "--json"]

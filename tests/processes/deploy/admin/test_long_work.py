@@ -27,6 +27,7 @@ def each_report(monkeypatch):
     monkeypatch.setattr(meter, "LINE_EVERY_S", 0)
 
 
+@pytest.mark.release
 def test_a_copy_and_a_comparison_report_beside_their_json(tmp_path, each_report):
     options = ("--cluster-node-timeout", "15000")
     with start_node(tmp_path, *options) as old, start_node(tmp_path, *options, "--key-load-delay", "1000") as new:

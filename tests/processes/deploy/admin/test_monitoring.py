@@ -176,6 +176,7 @@ def test_the_live_view_changes_until_ctrl_c(cluster: LocalCluster) -> None:
             os.close(terminal)
 
 
+@pytest.mark.release
 def test_h_shows_hot_keys_and_q_quits(cluster: LocalCluster) -> None:
     terminal, end = pty.openpty()
     modes, shown = termios.tcgetattr(end), bytearray()
@@ -208,6 +209,7 @@ def test_a_wrong_password_is_an_error(cluster: LocalCluster) -> None:
         assert "WRONGPASS" in result.stderr
 
 
+@pytest.mark.release
 def test_metrics_wait_for_the_first_server(tmp_path: Path) -> None:
     port = free_port()
     command = [*TRIVET, "metrics", f"{HOST}:{port}", "--listen", f"{HOST}:0"]
@@ -224,6 +226,7 @@ def test_metrics_wait_for_the_first_server(tmp_path: Path) -> None:
             process.kill()
 
 
+@pytest.mark.release
 async def test_every_server_finds_all_others_without_a_cluster() -> None:
     async with LocalSentinels(replicas=2, sentinels=1, down_after_ms=10_000) as servers:
         nodes = tuple(sorted(Address(HOST, node.port) for node in servers.nodes))
@@ -242,6 +245,7 @@ def test_tls(tmp_path: Path) -> None:
         assert "no server answers" in top(f"{HOST}:{tls_port}").stderr
 
 
+@pytest.mark.release
 def test_redis_has_the_same_metrics(own_redis_server: ServerProcess) -> None:
     own_redis_server.call("SET", "key", "value")
     with exporter(f"{HOST}:{own_redis_server.port}", "--password", "") as url:
@@ -253,6 +257,7 @@ def test_redis_has_the_same_metrics(own_redis_server: ServerProcess) -> None:
     assert scrape.values("cluster_ok") == scrape.values("sentinel_up") == []
 
 
+@pytest.mark.release
 def test_a_sample_waits_at_most_for_one_timeout(cluster: LocalCluster) -> None:
     """Prometheus gives up after ten seconds."""
     replica = cluster.replicas_of("hot")[0]
@@ -279,47 +284,41 @@ def test_the_page_shows_a_failover(cluster: LocalCluster) -> None:
     assert f'"new primary">{HOST}:{new.port}<' in page
 
 
-@pytest.mark.nightly(but_first=1)
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize(
-    ("right", "wrong"),
-    [
+async def test_a_bad_answer_does_not_end_the_exporter(tmp_path: Path) -> None:
+    damages = [
         (rb"used_memory:\d+", b"used_memory:plenty!"),
         (rb"db0:keys", b"db0:keyz"),
         (rb"master_replid:", b"master_replix:"),
         (rb"histogram_usec", b"histogram_nsec"),
-    ],
-)
-async def test_a_bad_answer_does_not_end_the_exporter(tmp_path: Path, right: bytes, wrong: bytes) -> None:
-    is_bad = False
+    ]
+    damage = None
 
     async def relay(request: list[bytes]) -> bytes:
         return HELLO if request[0] == b"HELLO" else encoded(node.call(*request))
 
     def encoded(reply: object) -> bytes:
         if isinstance(reply, bytes):
-            reply = re.sub(right, wrong, reply) if is_bad else reply
+            reply = re.sub(*damage, reply) if damage else reply
             return b"$%d\r\n%b\r\n" % (len(reply), reply)
         if isinstance(reply, list):
             return b"*%d\r\n%b" % (len(reply), b"".join(map(encoded, reply)))
         return b":%d\r\n" % reply if isinstance(reply, int) else f"-{reply}\r\n".encode()
 
-    def scrape_three_times(address: str) -> list[list[float]]:
-        nonlocal is_bad
+    def scrape_in_turn(address: str) -> list[list[float]]:
+        nonlocal damage
         found = []
         with monitoring.exporter(address) as url:
-            for is_bad in (False, True, False):
+            for damage in (None, *(step for each in damages for step in (each, None))):
                 found.append(Scrape(get(f"{url}metrics")).values("node_up"))
-                if is_bad:
+                if damage:
                     assert address in get(url)
         return found
 
     with start_trivet_node(tmp_path) as node:
         node.call("SET", "key", "value")
         async with scripted(relay) as server:
-            before, during, after = await trio.to_thread.run_sync(scrape_three_times, str(server.address))
-    assert before == after == [1]
-    assert during == [0]
+            are_up = await trio.to_thread.run_sync(scrape_in_turn, str(server.address))
+    assert are_up == [[1], *[[0], [1]] * len(damages)]
 
 
 async def test_an_error_in_one_page_does_not_end_the_exporter(nursery: trio.Nursery) -> None:
@@ -331,6 +330,7 @@ async def test_an_error_in_one_page_does_not_end_the_exporter(nursery: trio.Nurs
                 await trio.to_thread.run_sync(get, f"http://{address}/{route}")
 
 
+@pytest.mark.release
 def test_a_bad_request_gets_a_status(tmp_path: Path) -> None:
     """The long ones exceed the buffers of the sockets, so the client is still sending when the response leaves."""
     with start_trivet_node(tmp_path) as node, monitoring.exporter(f"{HOST}:{node.port}") as url:

@@ -60,6 +60,7 @@ def test_a_node_whose_secret_is_the_password_joins_nodes_without_a_secret(tmp_pa
         trivet("add-node", new, member, "--replica-of", member, "--password", "sesame")
 
 
+@pytest.mark.release
 def test_a_node_keeps_what_it_got_and_an_interrupted_replacement_continues(member, tmp_path):
     member.call("ACL", "SETUSER", "shop", "on", ">pw", "+get")
     with running(server_of(CHECKOUT, "node", tmp_path, "cluster-enabled yes", "appendfsync always")) as (new,):
@@ -116,7 +117,7 @@ def test_a_command_fails_if_its_target_dies_before_it_has_a_slot(member, tmp_pat
         assert member.call("GET", "key") == b"value"
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize("command", ["add-node", "rebalance"])
 def test_a_command_continues_if_its_target_hands_over_to_a_new_replica(member, tmp_path, monkeypatch, command):
     move_slots, steps = atomic.move_slots, []

@@ -78,6 +78,7 @@ def test_the_failed_primary_is_down_just_after_a_promotion():
         assert is_down(primary)
 
 
+@pytest.mark.release
 def test_sentinels_out_of_reach_are_unchecked(site: Site) -> None:
     closed = free_port()
     site.add_sentinel(f"sentinel announce-port {closed}")

@@ -56,6 +56,7 @@ def values(servers: list[ServerProcess]) -> set[str]:
     }
 
 
+@pytest.mark.release
 async def test_every_node_can_lose_its_data_in_turn(servers: list[ServerProcess]) -> None:
     layout = layout_of(servers)
     await form(layout, 20.0)

@@ -183,7 +183,7 @@ def test_a_new_host_gets_the_users_but_a_deleted_user_does_not_return(hosts):
     assert [send(hosts.address(host), "ACL", "USERS") for host in "bc"] == [[b"default"]] * 2
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_power_failure_of_two_hosts_is_critical_as_soon_as_the_sentinel_notices(hosts):
     hosts.start()
     # As without power, the primary accepts no connection, and closes none.
@@ -195,13 +195,11 @@ def test_a_power_failure_of_two_hosts_is_critical_as_soon_as_the_sentinel_notice
     assert {"no-primary", "no-quorum"} <= rules and "unchecked" not in rules
 
 
-@pytest.mark.parametrize(
-    "left", [pytest.param("c", marks=pytest.mark.release), pytest.param("a", marks=pytest.mark.nightly)]
-)
-def test_the_advice_ends_the_outage_after_two_hosts_were_replaced(hosts, left):
+@pytest.mark.release
+def test_the_advice_ends_the_outage_after_two_hosts_were_replaced(hosts):
+    left, lost = "c", "ab"
     hosts.start()
     assert send(hosts.address("a"), "SET", "k", "v") == b"OK"
-    lost = "abc".replace(left, "")
     hosts.destroy(lost)
     hosts.install(lost)
     assert set(hosts.follow_advice(left, "lost-majority")) == {"SENTINEL VOTERS trivet RESET"}
@@ -209,7 +207,7 @@ def test_the_advice_ends_the_outage_after_two_hosts_were_replaced(hosts, left):
     assert send(hosts.address(left), "SET", "k", "w") == b"OK"
 
 
-@pytest.mark.nightly
+@pytest.mark.release
 def test_the_advice_replaces_one_voter(hosts):
     hosts.start()
     for host in "ab":
@@ -219,7 +217,7 @@ def test_the_advice_replaces_one_voter(hosts):
     assert {command.split()[3] for command in hosts.follow_advice("a", "lost-voter")} == {"REPLACE"}
 
 
-@pytest.mark.nightly
+@pytest.mark.release
 def test_the_advice_ends_the_outage_if_only_an_old_copy_is_left(hosts):
     hosts.start()
     assert send(hosts.address("a"), "SET", "k", "old") == b"OK"
@@ -233,10 +231,9 @@ def test_the_advice_ends_the_outage_if_only_an_old_copy_is_left(hosts):
     assert [send(node, "GET", "k") for node in hosts.nodes] == [b"old"] * 3
 
 
-@pytest.mark.nightly
-@pytest.mark.parametrize(("left", "has_primary"), [("a", True), ("b", True), ("c", True), ("a", False), ("c", False)])
+@pytest.mark.release
 @pytest.mark.parametrize("hosts", ["cluster"], indirect=True)
-def test_the_advice_ends_the_outage_of_a_cluster_and_gives_up_only_the_lost_shard(hosts, left, has_primary):
+def test_the_advice_ends_the_outage_of_a_cluster_and_gives_up_only_the_lost_shard(hosts):
     def on_owner(*request):
         (reply,) = (each for node in hosts.nodes if not isinstance(each := send(node, *request), ErrorReply))
         return reply
@@ -244,21 +241,19 @@ def test_the_advice_ends_the_outage_of_a_cluster_and_gives_up_only_the_lost_shar
     hosts.start()
     # One key of each shard.
     assert [on_owner("SET", key, "v") for key in "bca"] == [b"OK"] * 3
-    if not has_primary:
-        replica = hosts.nodes[3 + "abc".index(left)]
-        assert send(replica, "CLUSTER", "FAILOVER") == b"OK"
-        wait_until(lambda: send(hosts.address(left), "ROLE")[0] == b"slave", 30, "the host has only replicas")
-        hosts.wait_for(left, set())
-    lost = "abc".replace(left, "")
+    left, lost = "a", "bc"
+    assert send(hosts.nodes[3], "CLUSTER", "FAILOVER") == b"OK"
+    wait_until(lambda: send(hosts.address(left), "ROLE")[0] == b"slave", 30, "the host has only replicas")
+    hosts.wait_for(left, set())
     hosts.destroy(lost)
     hosts.install(lost)
     with hosts.upkeep():
-        followed = hosts.follow_advice(left, "lost-majority", lacking_shards="" if has_primary else lost)
+        followed = hosts.follow_advice(left, "lost-majority", lacking_shards=lost)
     assert [command for command in followed if "give-up-shard" in command] == followed[-1:]
     assert [on_owner("SET", key, "w", "GET") for key in "bca"].count(b"v") == 2
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_the_daily_backup_keeps_old_backups_until_its_host_has_joined(hosts, tmp_path):
     guide = (Path(__file__).parents[4] / "docs/production.md").read_text()
     script = re.search(r"trivet-backup <<'END'\n(.*?)\nEND", guide, re.DOTALL)[1]

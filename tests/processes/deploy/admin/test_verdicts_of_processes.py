@@ -2,7 +2,6 @@
 
 import datetime
 import json
-import shutil
 import subprocess
 
 import pytest
@@ -13,7 +12,7 @@ from tests.support.certificates import Certificates
 from tests.support.commands import run_trivet
 from tests.support.processes import HOST, TRIVET, call, free_port, start_redis_server, wait_until
 from tests.support.states import verdict_and_kill
-from tests.support.verdicts import ACCEPTED, Verdict, pair_of, store_keys, tamper
+from tests.support.verdicts import ACCEPTED, Verdict
 from trivet_deploy import LocalCluster, LocalSentinels
 from trivet_deploy.admin.monitoring.families import families
 from trivet_deploy.admin.monitoring.monitor import open_monitor
@@ -108,31 +107,10 @@ def test_the_certificate_of_redis_comes_from_a_handshake(tmp_path):
 
 
 @pytest.mark.release
-def test_the_advice_for_split_copies_works():
-    with LocalSentinels(down_after_ms=30_000) as group:
-        store_keys(group)
-        replica, port = pair_of(group)[1], group.sentinels[0][1]
-        tamper(replica, "DEL key:1")
-        assert Verdict(port).rules == {"copies-differ"}
-        with group.killed(replica.address.port):
-            for path in (*replica.folder.glob("*.rdb"), replica.folder / "appendonlydir"):
-                shutil.move(path, f"{path}.old")
-        assert Verdict(port, "--data").text == ""
-
-
-@pytest.mark.nightly(but_every=2)
 @needs_full_disks
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("kind", "state", "rule"),
-    [
-        (LocalSentinels, "replica restarted", None),
-        (LocalSentinels, "replica cut from two voters", "no-link"),
-        (LocalSentinels, "replica lagging", None),
-        (LocalCluster, "slot moved", None),
-        (LocalCluster, "voter with full disk", "disk"),
-        (LocalCluster, "replica cut from a voter", "no-link"),
-    ],
+    [(LocalSentinels, "replica restarted", None), (LocalCluster, "voter with full disk", "disk")],
 )
 def test_after_no_problems_the_primary_may_die(kind, state, rule):
     rules = verdict_and_kill(kind(down_after_ms=2500), state, "primary", is_idle=False)

@@ -128,6 +128,7 @@ def test_wrong_options_start_nothing(options, token, error):
     assert error in result.output
 
 
+@pytest.mark.release
 def test_a_port_that_is_taken_is_an_error(node):
     words = [*TRIVET, "run", "--faults", "--faults-port", str(urlsplit(node.url).port), "echo", "ran"]
     done = subprocess.run(words, capture_output=True, text=True, check=False, timeout=120)
@@ -379,7 +380,8 @@ def test_the_example_in_ruby():
     assert "3 runs, 4 assertions, 0 failures, 0 errors, 0 skips" in run_block(command, ROOT, SEED=1)
 
 
-@pytest.mark.parametrize("layout", ["--proxy", "--cluster --sentinels 3"])
+@pytest.mark.release
+@pytest.mark.parametrize("layout", ["--proxy", "--primaries 1 --sentinels 3"])
 def test_sentinels_that_other_machines_can_reach_need_the_password(layout):
     with served("--faults-bind", "0.0.0.0", "--password", "a secret", *layout.split(), *PATIENT) as faults:
         servers = faults.ask("GET", "/topology")["servers"]

@@ -110,9 +110,9 @@ def test_servers_that_cannot_be_watched(server):
     assert result.returncode == 3 and "nothing was checked" in result.stdout
 
 
-@pytest.mark.parametrize("program", ["valkey", pytest.param("trivet", marks=pytest.mark.release)])
-def test_a_busy_server_keeps_its_keys(program):
-    with LocalServer(server=newer_server(program) if program == "valkey" else program) as single:
+@pytest.mark.release
+def test_a_busy_server_keeps_its_keys():
+    with LocalServer(server=newer_server("valkey")) as single:
         node = single.servers[0]
         node.call("MSET", *(word for number in range(1000) for word in (number, "x" * 1000)))
         used_bytes = int(info_fields(node.call("INFO", "memory"))["used_memory"])
@@ -150,6 +150,7 @@ def test_pytest_names_the_tests(tmp_path, options):
     ]
 
 
+@pytest.mark.release
 def test_pytest_passes_without_findings_and_needs_an_address(tmp_path):
     project, (port,) = PytestProject(tmp_path), unused_ports(1)
     suite = SUITE.replace("PORT", str(port))

@@ -82,12 +82,10 @@ def test_the_example_of_the_manual(tmp_path):
     assert run_block(block * 2, tmp_path).count("Ran 1 test") == 2
 
 
-@pytest.mark.nightly(but_every=2)
 @pytest.mark.release
 @pytest.mark.parametrize(
     ("options", "expression", "expected"),
     [
-        ("--cluster", "len(redis.RedisCluster.from_url(url).get_nodes())", "6"),
         (
             "--replicas 2",
             "len(redis.Sentinel([each.split(':') for each in os.environ['REDIS_SENTINELS'].split(',')])"
@@ -96,13 +94,14 @@ def test_the_example_of_the_manual(tmp_path):
         ),
         ("--proxy --sync", "b'total_receipts_used' in redis.from_url(url).execute_command('PROXY', 'INFO')", "True"),
     ],
-    ids=["cluster", "sentinels", "proxy"],
+    ids=["sentinels", "proxy"],
 )
 def test_the_other_topologies(options, expression, expected):
     done = run(command(f"print({expression})", *options.split()))
     assert done.stdout.strip() == expected, done.stderr
 
 
+@pytest.mark.release
 def test_a_setting_can_have_several_lines():
     options = [f"--set={each}" for each in ("user=app on", "hz=20", "user=jobs on", "hz=30")]
     done = run(
@@ -123,7 +122,7 @@ def test_a_chosen_port_is_used_and_a_taken_one_keeps_the_command_from_running():
     assert run(command("print(url)", "--port", str(port))).stdout == f"redis://{HOST}:{port}\n"
 
 
-@pytest.mark.release(but_every=2)
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("words", "status", "text"),
     [
@@ -140,8 +139,7 @@ def test_failures(words, status, text):
     assert text in done.stderr and "Traceback" not in done.stderr
 
 
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("portable", ["", "1"])
+@pytest.mark.parametrize("portable", ["", pytest.param("1", marks=pytest.mark.release)])
 def test_signals_and_ctrl_c_arrive_once_while_the_servers_still_run(portable):
     keyboard, terminal = pty.openpty()
     options = {"stdin": terminal, "env": os.environ | {"TRIVET_PORTABLE": portable}}
@@ -160,6 +158,7 @@ def test_signals_and_ctrl_c_arrive_once_while_the_servers_still_run(portable):
     os.close(terminal)
 
 
+@pytest.mark.release
 def test_ctrl_c_reaches_a_command_with_a_process_group_of_its_own():
     keyboard, terminal = pty.openpty()
     with waiting(

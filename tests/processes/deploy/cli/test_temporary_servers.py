@@ -137,17 +137,9 @@ def test_no_command_turns_to_the_lasting_cluster_when_the_temporary_servers_have
     assert f"node-{lasting.port}" in output(f"status --port {lasting.port}", variables)
 
 
-@pytest.mark.nightly(but_every=2)
 @pytest.mark.release
 @pytest.mark.needs("redis-server")
-@pytest.mark.parametrize(
-    "options",
-    [
-        "--proxy --sentinels 1",
-        pytest.param("--proxy --sentinels 1 --faults", marks=pytest.mark.release),
-        pytest.param("--primaries 1 --faults", marks=pytest.mark.release),
-    ],
-)
+@pytest.mark.parametrize("options", ["--proxy --sentinels 1", "--primaries 1 --faults"])
 def test_each_command_means_the_temporary_servers(lasting, options):
     with lasting.untouched(), inside_run(lasting, f"{options} --password p@ss --down-after-ms 60000") as variables:
         untried = {name: f"{name} {arguments}" for name, arguments in CHOOSING.items()}
@@ -178,6 +170,7 @@ def test_each_command_means_the_temporary_servers(lasting, options):
     wait_until(lambda: not any(each.is_running() for each in processes), 60, "the restarted servers have ended, too")
 
 
+@pytest.mark.release
 def test_only_its_port_or_folder_names_the_lasting_cluster(lasting):
     with inside_run(lasting) as variables:
         with lasting.untouched():

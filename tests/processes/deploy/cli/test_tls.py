@@ -97,6 +97,7 @@ def test_a_certificate_needs_the_address_or_the_announced_name(node):
         assert trio.run(ask, HOST, node.port, options)
 
 
+@pytest.mark.release
 def test_check_and_backup_reach_a_node_whose_certificate_lacks_its_address(node, tmp_path):
     node.set("cluster-announce-hostname", "localhost")
     node.process.call("SET", "key", "value")

@@ -14,7 +14,6 @@ from trivet_deploy.servers.supervisor.programs import COMMAND, Program
 pytestmark = pytest.mark.long
 
 ALL = ["redis-server", "redis-8", "valkey"]
-VALKEY_FIRST = ["valkey", *ALL[:2]]
 
 
 def program(name: str) -> str | Path:
@@ -34,9 +33,7 @@ def test_a_server_keeps_its_data_over_a_crash(name: str) -> None:
             assert client.get("cart") == b"tea"
 
 
-@pytest.mark.nightly(but_first=1)
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("name", VALKEY_FIRST)
+@pytest.mark.parametrize("name", ["valkey", pytest.param("redis-8", marks=pytest.mark.release)])
 def test_a_cluster_replaces_a_killed_primary(name: str) -> None:
     with LocalCluster(server=program(name)) as cluster:
         with cluster.primary_killed("cart") as old:
@@ -45,9 +42,8 @@ def test_a_cluster_replaces_a_killed_primary(name: str) -> None:
         assert cluster.failover("cart").port == old.port
 
 
-@pytest.mark.nightly(but_every=2)
 @pytest.mark.release
-@pytest.mark.parametrize("name", VALKEY_FIRST)
+@pytest.mark.parametrize("name", ["valkey", "redis-8"])
 def test_a_sentinel_replaces_a_killed_primary(name: str) -> None:
     with LocalSentinels(sentinels=1, server=program(name)) as servers:
         with servers.primary_killed() as old:

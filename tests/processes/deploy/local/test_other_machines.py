@@ -35,6 +35,7 @@ def test_other_machines_get_in_only_with_the_password_or_an_explicit_setting(tmp
             own.run(*trivet, "down", check=False)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("options", "status"), [((), "403"), (("--public-pages",), "200")])
 def test_other_machines_get_the_metrics_but_no_page(tmp_path, options, status):
     def get(host, address, path):

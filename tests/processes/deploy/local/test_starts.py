@@ -44,10 +44,7 @@ def fill_disk():
     from trivet_wire.host.disk import Disk
     Disk.write_all = lambda *_: refuse(errno.ENOSPC)
 """
-SYSTEMS = {
-    "Linux": "",
-    "portable": "os.environ['TRIVET_PORTABLE'] = '1'",
-}
+PORTABLE = "os.environ['TRIVET_PORTABLE'] = '1'"
 SIGNAL_WHILE_FORMING = """
 import trio
 from trivet_deploy.servers.launcher import lifecycle
@@ -123,20 +120,20 @@ def servers_of(tmp_path):
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("system", SYSTEMS)
-def test_a_cluster_starts_and_stops_on_each_system(trivet, tmp_path, system):
-    trivet("up", *SMALL, "--set", "repl-diskless-load=swapdb", before=SYSTEMS[system])
-    assert "stopped 3 processes" in trivet("down", before=SYSTEMS[system])
+def test_a_cluster_starts_and_stops_with_the_fallbacks(trivet, tmp_path):
+    trivet("up", *SMALL, "--set", "repl-diskless-load=swapdb", before=PORTABLE)
+    assert "stopped 3 processes" in trivet("down", before=PORTABLE)
     assert servers_of(tmp_path) == []
 
 
+@pytest.mark.release
 def test_the_end_of_a_server_is_noticed_with_the_fallbacks(trivet, tmp_path):
-    output = trivet("up", *SMALL, "--set", "aclfile=missing", before=SYSTEMS["portable"], status=1)
+    output = trivet("up", *SMALL, "--set", "aclfile=missing", before=PORTABLE, status=1)
     assert "has ended (exit status 1)" in output
     assert servers_of(tmp_path) == []
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize("step", ["stop_all", "start_all"])
 def test_a_signal_waits_for_the_end_of_a_restart(trivet, tmp_path, step):
     trivet("up", "--detach", "--port", "0", "--no-cluster", "--replicas", "0", "--sentinels", "0")
@@ -148,8 +145,7 @@ def test_a_signal_waits_for_the_end_of_a_restart(trivet, tmp_path, step):
     assert "stopped 1 " in trivet("down")
 
 
-@pytest.mark.nightly(but_every=3)
-@pytest.mark.release(but_every=2)
+@pytest.mark.release
 @pytest.mark.parametrize("failure", FAILURES)
 def test_a_failed_start_leaves_no_process(trivet, tmp_path, failure):
     cause, message = FAILURES[failure]
@@ -157,24 +153,27 @@ def test_a_failed_start_leaves_no_process(trivet, tmp_path, failure):
     assert servers_of(tmp_path) == []
 
 
+@pytest.mark.release
 def test_a_server_ends_at_a_signal_that_comes_right_after_its_fork(trivet, tmp_path):
     assert "Aborted" in trivet("up", *SMALL, before=SIGNAL_BEFORE_THE_SERVERS_GET_CPU, status=1)
     assert servers_of(tmp_path) == []
 
 
+@pytest.mark.release
 def test_the_foreground_waits_for_its_servers_in_spite_of_further_signals(trivet, tmp_path):
     trivet("up", *SMALL[1:], before=SIGNALS_WHEN_READY_AND_WHILE_STOPPING)
     assert servers_of(tmp_path) == []
 
 
+@pytest.mark.release
 def test_further_signals_do_not_hide_a_failed_save(trivet):
     before = SIGNALS_WHEN_READY_AND_WHILE_STOPPING + FAILED_SAVES
     assert "has died while it saved" in trivet("up", *SMALL[1:], before=before, status=1)
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("name", ["my cluster", 'Zoë\'s "a\\b" #1 [red] :100:'])
-def test_a_folder_can_have_any_name(trivet, tmp_path, name):
+def test_a_folder_can_have_any_name(trivet, tmp_path):
+    name = 'Zoë\'s "a\\b" #1 [red] :100:'
     assert name in trivet("up", *SMALL, "--dir", name)
     assert len(list((tmp_path / name).glob("node-*/nodes.conf"))) == 2
     assert name in trivet("list")

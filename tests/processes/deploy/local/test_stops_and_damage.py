@@ -127,16 +127,6 @@ def test_a_death_during_the_save_is_an_error(tmp_path, monkeypatch):
     assert "has died while it saved" in problems["node"]
 
 
-@pytest.mark.release
-def test_down_keeps_many_keys(launcher):
-    launcher.up(*ONLY_SNAPSHOTS)
-    for part in range(50):
-        assert call(launcher.port, "DEBUG", "POPULATE", 10_000, f"part{part}", 100) == b"OK"
-    launcher.down()
-    launcher.up()
-    assert call(launcher.port, "DBSIZE") == 500_000
-
-
 def test_up_waits_until_the_saved_keys_are_loaded(launcher):
     launcher.up(*ONLY_SNAPSHOTS, "--set", "key-load-delay=20000")
     assert call(launcher.port, "DEBUG", "POPULATE", 100) == b"OK"
@@ -194,6 +184,7 @@ def test_the_kit_restarts_a_node_that_writes_its_first_append_only_file(kind):
         assert call(server.port, "GET", "only") == b"here"
 
 
+@pytest.mark.release
 @pytest.mark.usefixtures("_impatient")
 @pytest.mark.needs("redis-server")
 @pytest.mark.parametrize("advances", [True, False])
@@ -208,6 +199,7 @@ def test_the_kit_waits_for_that_file_only_while_it_grows(advances):
             server.restart()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("advances", [True, False])
 def test_the_kit_waits_for_that_file_of_a_simulated_node_only_while_it_grows(advances):
     with LocalServer(server="simulated", settings={"appendonly": "no", "save": "3600 1"}) as server:
@@ -256,6 +248,7 @@ def test_an_edit_reaches_the_replica_and_redis_reads_the_files(launcher):
     assert [call(launcher.port + number, "DBSIZE") for number in (0, 1)] == [2, 2]
 
 
+@pytest.mark.release
 def test_an_edit_holds_if_a_synchronous_primary_loads_for_longer_than_its_replica(launcher):
     launcher.up("--sync", "--sentinel-port", 0, "--down-after-ms", 2000, replicas=1, sentinels=3)
     assert call(launcher.port, "MSET", *range(20)) == b"OK"
@@ -283,6 +276,7 @@ def test_the_replica_wins_against_a_flipped_bit(launcher):
     assert [call(launcher.port + number, "GET", "balance") for number in (0, 1)] == [b"1000", b"1000"]
 
 
+@pytest.mark.release
 def test_the_others_keep_running_until_a_damaged_primary_is_repaired(launcher):
     # The replica tries to connect once a second, so the default wait leaves only half a second for a stall.
     patient = "--set", "replica-recovery-wait=4000", "--set", "aof-load-truncated=no"

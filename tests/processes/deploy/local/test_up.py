@@ -137,6 +137,7 @@ def test_clients_can_use_tls(place: Place) -> None:
     assert not place.folder.exists()
 
 
+@pytest.mark.release
 def test_a_killed_process_is_reported_while_the_others_continue(place: Place) -> None:
     with subprocess.Popen(place.up(), stdout=subprocess.PIPE, text=True) as up:
         output = output_when_ready(up)
@@ -166,6 +167,7 @@ def serves_everything(port: int) -> bool:
     return sum(last - first + 1 for first, last, *_ in ranges) == 16384 and all(each[2][1] != dead for each in ranges)
 
 
+@pytest.mark.release
 def test_a_server_that_another_command_restarts_belongs_to_the_foreground(place: Place) -> None:
     with subprocess.Popen(place.up("--sentinels", "0"), stdout=subprocess.PIPE, text=True) as up:
         output = output_when_ready(up)
@@ -178,8 +180,9 @@ def test_a_server_that_another_command_restarts_belongs_to_the_foreground(place:
     assert place.running() == set()
 
 
+@pytest.mark.release
 def test_a_cluster_dies_with_the_terminal_that_runs_it(place: Place) -> None:
-    with subprocess.Popen(place.up(), stdout=subprocess.PIPE, text=True) as up:
+    with subprocess.Popen(place.up("--replicas", "0", "--sentinels", "1"), stdout=subprocess.PIPE, text=True) as up:
         output_when_ready(up)
         up.kill()
     wait_until(lambda: place.running() == set(), 20.0, "no process is left")
@@ -346,6 +349,7 @@ def test_a_plain_primary_gets_tls_and_other_ports_with_its_data(place: Place) ->
         assert client.sentinel_masters()["mymaster"]["port"] == primary.tls_port
 
 
+@pytest.mark.release
 @pytest.mark.needs("redis-server")
 @pytest.mark.linux("/proc")
 def test_a_plain_primary_with_a_password_on_free_ports(place: Place, tmp_path: Path) -> None:

@@ -113,8 +113,10 @@ def at(text, port):
     return text.replace("PORT", str(port))
 
 
-@pytest.mark.release(but_every=2)
-@pytest.mark.parametrize(("kind", "count"), [(LocalServer, 1), (LocalSentinels, 5), (LocalCluster, 6)])
+@pytest.mark.parametrize(
+    ("form", "kind", "count"),
+    [("trivet", LocalServer, 1), ("embedded", LocalSentinels, 5), ("simulated", LocalCluster, 6)],
+)
 def test_servers_take_the_chosen_ports(form, kind, count):
     ports = unused_ports(count)
     with kind(server=form, port=ports[0]) as group:
@@ -137,12 +139,7 @@ def test_a_wrong_port_is_named(port):
         LocalCluster(port=port)
 
 
-@pytest.mark.nightly(but_every=3)
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize(
-    "options",
-    ["", "-n 2 --trivet-server=simulated", "-n 2", "--trivet-server=simulated", "--trivet-server=trivet"],
-)
+@pytest.mark.parametrize("options", ["", pytest.param("-n 2 --trivet-server=simulated", marks=pytest.mark.release)])
 def test_a_suite_runs_unchanged_beside_a_real_server(project, real, options):
     (project.folder / "conftest.py").write_text(at(CONFTEST, real))
     output = project.run(at(SUITE, real), "--trivet-at", f"localhost:{real}", *options.split())
@@ -157,6 +154,7 @@ def test_other_clients_do_not_reach_the_real_server_either(project, real):
     assert "8 passed" in output, output
 
 
+@pytest.mark.release
 @pytest.mark.unix("its resolver")
 def test_a_name_is_redirected_also_after_a_look_up_and_for_the_help(project, real):
     # The resolver reads 127.1 as 127.0.0.1, without a name server.
@@ -171,6 +169,7 @@ print("conftest has connected")
     assert "conftest has connected" in project.run("", f"--trivet-at=127.1:{real}", "-s", "--help")
 
 
+@pytest.mark.release
 @pytest.mark.skipif("wine_workarounds" in sys.modules, reason="Wine does not list the connections of a process")
 def test_a_plugin_that_has_connected_too_early_is_named(project):
     with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -180,9 +179,8 @@ def test_a_plugin_that_has_connected_too_early_is_named(project):
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("server", ["", pytest.param("--trivet-server=simulated", marks=pytest.mark.release)])
 @pytest.mark.unix("seeds")
-def test_a_test_that_takes_the_servers_leaves_the_data_of_the_others(project, real, server):
+def test_a_test_that_takes_the_servers_leaves_the_data_of_the_others(project, real):
     tests = """
 import subprocess, sys, pytest, redis
 client = redis.Redis(port=PORT)
@@ -228,10 +226,11 @@ def test_child(trivet_server):
 def test_last():
     assert (sorted(client.keys()), client.get("configured")) == ([b"configured", b"plain"], b"1")
 """
-    output = project.run(at(tests, real), f"--trivet-at=localhost:{real}", *server.split())
+    output = project.run(at(tests, real), f"--trivet-at=localhost:{real}")
     assert "6 passed" in output, output
 
 
+@pytest.mark.release
 @pytest.mark.unix("its resolver")
 @pytest.mark.parametrize("host", ["localhost", "127.1"])
 def test_a_taken_address_is_refused(project, host):
@@ -245,6 +244,7 @@ def test_a_taken_address_is_refused(project, host):
         assert f"another server listens at {host}:{other.port}" in output and "passed" not in output
 
 
+@pytest.mark.release
 def test_a_free_address_serves_all_programs(project):
     require_redis_server()
     (port,) = unused_ports(1)
@@ -284,8 +284,8 @@ def test_afterwards():
     assert f"--trivet-at=localhost:{real}" in re.search("Replay: .*", output)[0]
 
 
-@pytest.mark.parametrize("server", ["embedded", pytest.param("simulated", marks=pytest.mark.release)])
-def test_addresses_lead_to_a_cluster_and_to_sentinels(project, real, server):
+@pytest.mark.release
+def test_addresses_lead_to_a_cluster_and_to_sentinels(project, real):
     tests = """
 import redis
 shop = redis.RedisCluster("localhost", PORT)
@@ -298,16 +298,13 @@ def test_sentinels(trivet_sentinels):
     assert redis.Sentinel([("127.0.0.2", PORT)]).master_for(trivet_sentinels.service_name).set("a", 1)
 """
     options = f"--trivet-at=cluster=localhost:{real}", f"--trivet-at=sentinels=127.0.0.2:{real}"
-    output = project.run(at(tests, real), *options, f"--trivet-server={server}")
+    output = project.run(at(tests, real), *options, "--trivet-server=embedded")
     assert "2 passed" in output, output
 
 
-OTHER_FORMS = [pytest.param(name, marks=pytest.mark.release) for name in ("simulated", "trivet")]
-
-
-@pytest.mark.parametrize("server", ["embedded", *OTHER_FORMS])
+@pytest.mark.release
 @pytest.mark.unix("seeds")
-def test_the_urls_of_a_suite_lead_to_servers_with_their_logins(project, real, server):
+def test_the_urls_of_a_suite_lead_to_servers_with_their_logins(project, real):
     urls = [
         "redis://:p%40ss@localhost:PORT/1",
         "redis://app:a%20b@127.0.0.2:PORT/1",
@@ -336,14 +333,14 @@ def test_sentinels():
     assert redis.Redis("127.0.0.5", PORT, password="secret").incr("n") == 2
 """
     options = [f"--trivet-at={at(url, real)}" for url in urls]
-    output = project.run(at(tests, real), "-v", *options, f"--trivet-server={server}")
+    output = project.run(at(tests, real), "-v", *options, "--trivet-server=embedded")
     assert "4 passed" in output, output
     assert "secret" not in output
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("server", ["", pytest.param("--trivet-server=trivet", marks=pytest.mark.release)])
 @pytest.mark.unix("seeds")
+@pytest.mark.parametrize("server", ["", "--trivet-server=trivet"])
 def test_scripts_settings_and_users_of_a_session_survive_a_test_that_takes_the_servers(project, real, server):
     tests = """
 import pytest, redis

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.pytest_project import PytestProject
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 ANYIO = """
 import asyncio, pytest

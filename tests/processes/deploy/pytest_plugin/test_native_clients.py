@@ -7,7 +7,7 @@ from tests.support.processes import call, require_redis_server
 from tests.support.pytest_project import PytestProject
 from trivet_deploy import LocalServer
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 ASYNC = """
 import asyncio, subprocess, sys, glide, pytest, redis
@@ -93,14 +93,11 @@ def real():
         assert call(server.port, "KEYS", "*") == [b"precious"]
 
 
-@pytest.mark.nightly(but_every=2)
-@pytest.mark.release
 @pytest.mark.parametrize(
     ("packages", "tests", "options"),
     [
         pytest.param(CURRENT, ASYNC + NEWER, [], id="current"),
-        pytest.param(CURRENT, ASYNC + NEWER, ["-n1", "-pglide"], id="imported early", marks=pytest.mark.release),
-        pytest.param(["valkey-glide==2.0.1"], ASYNC, [], id="2.0", marks=pytest.mark.release),
+        pytest.param(["valkey-glide==2.0.1"], ASYNC, ["-n1", "-pglide"], id="2.0, imported early"),
     ],
 )
 def test_glide_is_redirected(tmp_path, monkeypatch, real, *, packages, tests, options):

@@ -110,13 +110,9 @@ def project(tmp_path: Path) -> PytestProject:
     return PytestProject(tmp_path)
 
 
-@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
-@pytest.mark.parametrize("options", [(), ("-n", "2")])
-def test_five_failovers_in_a_session(project: PytestProject, options: tuple[str, ...]) -> None:
-    assert "5 passed" in project.run(FAILOVERS, *options)
-    if not options:
-        assert "5 passed" in project.run(FAILOVERS), "in the second session"
+def test_five_failovers_in_a_session(project: PytestProject) -> None:
+    assert "5 passed" in project.run(FAILOVERS)
 
 
 @pytest.mark.release
@@ -131,6 +127,7 @@ def test_a_failed_test_shows_what_the_nodes_have_logged(project: PytestProject) 
     assert re.search(r"(?s)- Log of node-\d+ -+\n.*Manual failover", output)
 
 
+@pytest.mark.release
 def test_wrong_markers_are_named_and_other_tests_pass(project: PytestProject) -> None:
     output = project.run(WRONG)
     assert "1 passed, 3 errors" in output
@@ -138,6 +135,7 @@ def test_wrong_markers_are_named_and_other_tests_pass(project: PytestProject) ->
     assert "the marker trivet_server takes arguments by name" in output
 
 
+@pytest.mark.release
 def test_a_skipped_test_starts_no_servers(project: PytestProject) -> None:
     assert "\n1 skipped in" in project.run(SKIPPED)
 
@@ -187,15 +185,14 @@ def test_the_path_of_a_server_does_not_hide_the_configuration(project: PytestPro
     assert "1 passed" in project.run_command("sh", "-c", f"{command} --shop")
 
 
-@pytest.mark.nightly(but_first=1)
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("table", ["tool.pytest", "tool.pytest.ini_options"])
-@pytest.mark.parametrize("value", ["0", '"0"'])
+@pytest.mark.release
+@pytest.mark.parametrize(("table", "value"), [("tool.pytest", "0"), ("tool.pytest.ini_options", '"0"')])
 def test_numbers_in_pyproject_toml_need_no_quotes(project: PytestProject, table: str, value: str) -> None:
     (project.folder / "pyproject.toml").write_text(f"[{table}]\ntrivet_primaries = 1\ntrivet_replicas = {value}\n")
     assert "1 passed" in project.run("def test_shape(trivet_cluster): assert len(trivet_cluster.nodes) == 1")
 
 
+@pytest.mark.release
 def test_another_type_in_pyproject_toml_is_named(project: PytestProject) -> None:
     (project.folder / "pyproject.toml").write_text("[tool.pytest]\ntrivet_replicas = 1.5\n")
     assert "trivet_replicas is a whole number" in project.run("def test_shape(trivet_cluster): pass")

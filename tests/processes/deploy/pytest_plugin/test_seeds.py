@@ -81,6 +81,7 @@ def test_a_failure_is_shrunk_told_and_replayed(project):
     assert "Seed 5 had no fault at command 9999" in project.run(FAILING, test, "--trivet-seed", "5:9999")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("how", ["check(counted)", "trio.run(in_a_task, counted)"])
 def test_shrinking_does_not_end_at_another_failure(project, how):
     """Without faults, the same line of the test fails, but for another reason."""
@@ -243,6 +244,7 @@ def test_it(trivet_server, trivet_seed):
     assert "--trivet-seeds takes a number from 1" in project.run(tests, "--trivet-seeds", "0")
 
 
+@pytest.mark.release
 def test_a_test_without_the_marker_gets_its_story_too(project):
     tests = f"{IMPORTS}\ndef test_it(trivet_server): assert count(trivet_server, 50) == 50"
     output = project.run(tests, "--trivet-server", "embedded")
@@ -279,6 +281,7 @@ def pytest_runtest_makereport(item, call):
     assert "failed with seed 1" in output
 
 
+@pytest.mark.release
 def test_each_seed_has_the_whole_timeout_and_one_that_hangs_is_not_shrunk(project):
     tests = f"""{IMPORTS}
 import _signal as signal
@@ -296,13 +299,12 @@ def test_it(trivet_server, trivet_seed):
     assert notes(project) == ["0 True", "1 True", "2 True", "2 True"]
 
 
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
 @pytest.mark.parametrize(
     ("plugin", "marker", "backend"),
     [
         ("pytest_trio.plugin", "trio", "trio"),
-        *(("anyio.pytest_plugin", "anyio", name) for name in ("asyncio", "trio")),
+        ("anyio.pytest_plugin", "anyio", "asyncio"),
         ("pytest_asyncio.plugin", "asyncio", "asyncio"),
     ],
 )

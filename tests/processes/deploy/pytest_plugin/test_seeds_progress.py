@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.pytest_project import PytestProject
 
-pytestmark = [pytest.mark.release(but_first=1), pytest.mark.long]
+pytestmark = pytest.mark.release
 
 PASSING = """
 import pytest
@@ -44,7 +44,6 @@ def project(tmp_path):
     return PytestProject(tmp_path)
 
 
-@pytest.mark.release
 def test_a_terminal_shows_the_seeds_and_the_shrinking_and_ends_with_the_usual_output(project):
     output = in_terminal(project, PASSING + FAILING)
     shown = UPDATE.findall(output)
@@ -66,14 +65,7 @@ def test_an_interruption_erases_the_progress(project):
     assert UPDATE.findall(output) == ["0 of 3 seeds done", ""]
 
 
-@pytest.mark.nightly(but_every=3)
-@pytest.mark.parametrize(
-    ("option", "term"),
-    [
-        *((option, "xterm") for option in ("-n1", "-s", "--log-cli-level=INFO", "--setup-show", "--trivet-seed=1")),
-        ("-q", "dumb"),
-    ],
-)
+@pytest.mark.parametrize(("option", "term"), [("-n1", "xterm"), ("-s", "xterm"), ("-q", "dumb")])
 def test_progress_is_left_out_where_it_would_disturb(project, option, term):
     output = in_terminal(project, PASSING, option, "-rp", term=term)
     assert "PASSED test_shop.py::test_passes" in output

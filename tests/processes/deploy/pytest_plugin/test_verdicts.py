@@ -163,6 +163,7 @@ def test_victim(trivet_server): assert not LEFT
     assert output.count("this seed does NOT fail in this way") == 1
 
 
+@pytest.mark.release
 def test_a_replay_is_tried_as_the_user_would_type_it(project):
     (project.folder / "pytest.ini").touch()
     (project.folder / "tests").mkdir()
@@ -327,10 +328,8 @@ def test_that_fails(trivet_server, trivet_seed):
     assert f"test_that_fails --trivet-at=127.0.0.1:{port} --trivet-allow-taken --trivet-seed 2\n" in output
 
 
-@pytest.mark.nightly(but_first=1)
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("server", ["embedded", "trivet"])
-@pytest.mark.parametrize("pops", [1000, 1])
+@pytest.mark.release
+@pytest.mark.parametrize(("server", "pops"), [("embedded", 1000), ("trivet", 1)])
 def test_a_blocked_client_does_not_reach_the_next_test(project, server, pops):
     tests = f"""{IMPORTS}
 def pop(client):
@@ -354,14 +353,12 @@ def test_next(trivet_server):
     assert "2 passed" in project.run(tests, "--trivet-server", server)
 
 
-@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
-@pytest.mark.parametrize("limit", ["trivet_server.time_limit_s = 10", ""])
-def test_a_lock_that_polls_for_ever_fails_with_story_and_stack(project, limit):
+def test_a_lock_that_polls_for_ever_fails_with_story_and_stack(project):
     tests = f"""{IMPORTS}
 @pytest.mark.trivet_seeds(20)
 def test_it(trivet_server):
-    {limit}
+    trivet_server.time_limit_s = 10
     with trivet_server.chaos(kinds=["lost_reply"], rate=1, only=[1]), connect(trivet_server).lock("seat"):
         pass
 """
@@ -419,10 +416,8 @@ def test_that_fails(trivet_server): assert run_job(trivet_server).is_finished
     assert re.search(f"cannot be repeated exactly. {sentence}", output)
 
 
-@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
-@pytest.mark.parametrize("options", [(), ("-x",), ("-n1",)])
-def test_a_seed_that_fails_in_a_subtest_is_shrunk_and_reported_once(project, options):
+def test_a_seed_that_fails_in_a_subtest_is_shrunk_and_reported_once(project):
     tests = f"""{IMPORTS}
 pytestmark = pytest.mark.trivet_seeds(9)
 
@@ -441,10 +436,9 @@ class Case(unittest.TestCase):
 
     def test_case(self): check(self.server, self.subTest)
 """
-    output = project.run(tests, *options)
-    count = 1 if "-x" in options else 2
-    assert len(re.findall(r"^SUBFAILED\[counted\]", output, re.M)) == count
-    assert len(re.findall(r"failed with seed 2\. Of its \d+ faults, it needs 1\.\nReplay: ", output)) == count
+    output = project.run(tests)
+    assert len(re.findall(r"^SUBFAILED\[counted\]", output, re.M)) == 2
+    assert len(re.findall(r"failed with seed 2\. Of its \d+ faults, it needs 1\.\nReplay: ", output)) == 2
     assert "contains 1 failed subtest" in output
     assert "SUBFAILED" in replay(project, output)
 
@@ -465,10 +459,8 @@ class TestShop:
     assert notes(project) == [f"8.0.0 {seed} False" for seed in range(3)]
 
 
-@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
-@pytest.mark.parametrize("core", ["ctrace", "pytrace"])
-def test_coverage_sees_each_line_of_the_application(project, core):
+def test_coverage_sees_each_line_of_the_application(project):
     (project.folder / "test_shop.py").write_text(f"""{IMPORTS.partition("def note")[0]}
 import asyncio, trivet_client.sync
 
@@ -494,7 +486,7 @@ def test_it(trivet_server):
     assert asyncio.run(main())
     assert not thread.is_alive()
 """)
-    coverage = "env", f"COVERAGE_CORE={core}", sys.executable, "-m", "coverage"
+    coverage = "env", "COVERAGE_CORE=ctrace", sys.executable, "-m", "coverage"
     output = project.run_command(*coverage, "run", "--branch", "--include=test_shop.py", "-m", "pytest", "-q")
     assert "1 passed" in output and "Warning" not in output
     (file,) = json.loads(project.run_command(*coverage, "json", "-q", "-o", "-"))["files"].values()

@@ -41,8 +41,7 @@ def test_requests_and_replies_are_lost_only_inside_the_block(server):
     assert "secret" not in chaos.story
 
 
-@pytest.mark.release(but_every=2)
-@each_server
+@pytest.mark.parametrize("server", ["embedded", "redis-server"])
 def test_a_killed_primary_is_replaced_before_it_returns(server):
     with LocalCluster(server=server, seed=1, settings={"appendonly": "no"}) as cluster:
         client = RedisCluster.from_url(cluster.url, retry=Retry(ConstantBackoff(0.1), 600))

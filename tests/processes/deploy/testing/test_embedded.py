@@ -23,7 +23,7 @@ from redis.backoff import NoBackoff
 from redis.cluster import RedisCluster
 from redis.retry import Retry
 
-from tests.support.processes import call, start_server, wait_until
+from tests.support.processes import call, start_trivet_node, wait_until
 from trivet_deploy import LocalCluster, LocalServer, LocalServerError, embedded
 from trivet_deploy.testing.in_process.embedded import time_of_day
 from trivet_deploy.testing.in_process.embedded.process.runner import ThreadBackend
@@ -32,7 +32,6 @@ from trivet_wire.process import linux
 
 pytestmark = pytest.mark.long
 
-NODE = [sys.executable, "-m", "trivet_node"]
 DEBUG = {"enable-debug-command": "yes", "enable-protected-configs": "yes"}
 ENDLESS = "while true do end"
 in_both_forms = pytest.mark.parametrize("form", ["embedded", "simulated"])
@@ -93,13 +92,12 @@ def test_a_store_keeps_its_data_and_no_password_in_its_directory(tmp_path, monke
         assert (client.get("k"), client.ttl("k") > 3000, client.lpop("list")) == (b"1", True, b"a")
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("options", [(), ("--appendonly", "yes")])
 def test_a_store_and_a_node_take_turns_in_one_directory(tmp_path, options):
     for turn in (0, 2):
         with opened(tmp_path) as client:
             assert client.incr("turns") == turn + 1
-        with start_server(NODE, tmp_path, "--dir", str(tmp_path), "--save", "3600", "1", *options) as node:
+        with start_trivet_node(tmp_path, "--dir", str(tmp_path), "--save", "3600", "1", *options) as node:
             assert call(node.port, "INCR", "turns") == turn + 2
             if not linux.IS_PORTABLE:
                 with pytest.raises(LocalServerError, match="a node saves its data in"):
@@ -130,7 +128,6 @@ def test_a_snapshot_that_is_newer_than_the_append_only_file_is_read(tmp_path):
         assert client.get("k") == b"new"
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize(
     ("end", "status"),
     [("pass", 0), ("os.kill(os.getpid(), 9)", -9), ("signal.default_int_handler(2, None)", -signal.SIGINT)],
@@ -140,7 +137,7 @@ def test_no_write_is_lost_if_the_program_does_not_close_the_store(tmp_path, end,
     script = f"""
 import os, signal, sys, redis, trivet_deploy
 client = redis.Redis.from_url(trivet_deploy.embedded(sys.argv[1]).url)
-trivet_deploy.LocalCluster(server="embedded").start()
+trivet_deploy.LocalCluster(server="embedded", primaries=1).start()
 for _ in range(100):
     client.incr("n")
 client.close()
@@ -153,6 +150,7 @@ client.close()
         assert client.get("n") == b"100"
 
 
+@pytest.mark.release
 @pytest.mark.unix("a store with a directory")
 def test_two_programs_cannot_share_a_directory(tmp_path):
     (tmp_path / "link").symlink_to(tmp_path / "data")
@@ -288,6 +286,7 @@ def test_stores_serve_threads_side_by_side():
         assert (waiting.result(), second.get("n")) == ((b"done", b"1"), None)
 
 
+@pytest.mark.release
 @pytest.mark.unix("fork()")
 def test_the_child_of_a_fork_is_only_a_client(tmp_path):
     script = """

@@ -214,13 +214,15 @@ def test_servers_start_and_work_under_pyfakefs(tmp_path):
         assert call(store.port, "GET", "k") == b"2"
 
 
-@pytest.mark.nightly(but_every=2)
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize(
-    "patch", ["from gevent import monkey; monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"]
-)
-@pytest.mark.parametrize("is_first", [True, False], ids=["before the import", "after the start"])
+@pytest.mark.release
 @pytest.mark.unix("a store with a directory")
+@pytest.mark.parametrize(
+    ("patch", "is_first"),
+    [
+        pytest.param("from gevent import monkey; monkey.patch_all()", True, id="gevent before the import"),
+        pytest.param("import eventlet; eventlet.monkey_patch()", False, id="eventlet after the start"),
+    ],
+)
 def test_servers_work_with_green_threads(tmp_path, patch, is_first):
     script = f"""
 {patch if is_first else ""}

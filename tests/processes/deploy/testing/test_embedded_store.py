@@ -35,7 +35,7 @@ def helper_of(store):
         return psutil.Process(client.info()["process_id"])
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_an_earlier_store_does_not_overwrite_the_one_that_has_its_name(tmp_path):
     script = """
 import shutil, sys, redis, trivet_deploy
@@ -143,7 +143,7 @@ def test_after_a_crash_a_snapshot_that_is_overwritten_in_place_spoils_no_write(t
     assert stored(tmp_path) == b"2"
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_an_earlier_exit_handler_can_write(tmp_path):
     script = """
 import atexit, sys, redis
@@ -203,7 +203,7 @@ def test_only_the_owner_reads_the_files(tmp_path):
     assert [(tmp_path / name).stat().st_mode & 0o777 for name in ("data", "data/dump.rdb")] == [0o700, 0o600]
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_the_exit_saves_a_store_that_has_lost_its_append_only_file(tmp_path):
     script = """
 import shutil, sys, redis, trivet_deploy
@@ -215,7 +215,7 @@ shutil.rmtree(sys.argv[1] + "/appendonlydir")
     assert stored(tmp_path) == b"kept"
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_ctrl_c_during_the_start_or_the_end_loses_nothing(tmp_path):
     script = """
 import contextlib, fcntl, os, signal, sys, redis, trivet_deploy

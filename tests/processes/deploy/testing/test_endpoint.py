@@ -12,7 +12,6 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from tests.support.processes import require_redis_server, wait_until
-from tests.support.tools import newer_server
 from trivet_deploy import LocalSentinels, LocalServerError
 from trivet_deploy.faults.endpoint import DemotionDetector, latest_primary
 from trivet_deploy.faults.traffic import WatchedServers
@@ -32,17 +31,15 @@ def connect(url, **options):
     [
         pytest.param("redis-server", "paused", marks=pytest.mark.release),
         pytest.param("trivet", "partitioned", marks=pytest.mark.long),
-        pytest.param("valkey", "killed", marks=pytest.mark.nightly),
     ],
 )
 def test_the_endpoint_moves_and_ends_its_connections(server, fault):
     if server == "redis-server":
         require_redis_server()
     release_ports([port := free_port()])
-    program = newer_server(server) if server == "valkey" else server
     # With the default timeout, a stall of the machine would cause a further failover.
     with LocalSentinels(
-        down_after_ms=4000, server=program, endpoint_port=port, password="p", sentinel_password="s"
+        down_after_ms=4000, server=server, endpoint_port=port, password="p", sentinel_password="s"
     ) as group:
         assert group.url == f"redis://:p@127.0.0.1:{port}"
         old = group.primary

@@ -14,7 +14,6 @@ import trio
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from tests.support.forms import IN_PROCESS
 from tests.support.processes import call, start_server, wait_until
 from tests.support.programs import require
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError, Node
@@ -35,22 +34,20 @@ KINDS = {
 }
 
 
-def on(*kinds: str) -> pytest.MarkDecorator:
-    """Run a test on these kinds of groups, in each form."""
-    cases = [
-        pytest.param((kind, form), id=f"{kind}-{form}")
-        for kind in kinds
-        for form in (["redis-server"] if kind == "redis" else [*IN_PROCESS, "trivet"])
-    ]
-    return pytest.mark.parametrize("group", cases, indirect=True)
+def on(*groups: str) -> pytest.MarkDecorator:
+    """Run a test on these groups. Each is a kind and a form, as in "cluster-embedded"."""
+    return pytest.mark.parametrize("group", groups, indirect=True)
 
 
-everywhere = on("server", "sentinels", "cluster", "redis")
+REDIS = "redis-redis-server"
+on_a_server = on("server-embedded", "server-simulated", "server-trivet")
+# Each kind and each form occurs.
+everywhere = on("server-trivet", "sentinels-simulated", "cluster-embedded", REDIS)
 
 
 @pytest.fixture
 def group(request, clean_group):
-    name, form = request.param
+    name, _, form = request.param.partition("-")
     if name == "redis":
         require("redis-server")
     kind, arguments = KINDS[name]
@@ -82,7 +79,6 @@ def node_of(group, role: str) -> Node:
     return next(node for node in nodes if node.role == role)
 
 
-@pytest.mark.release(but_every=3)
 @everywhere
 def test_a_command_whose_reply_is_lost_has_run(group, client):
     with group.reply_lost("INCR", times=2):
@@ -94,7 +90,7 @@ def test_a_command_whose_reply_is_lost_has_run(group, client):
         assert client.incr("k") == 4
 
 
-@on("cluster", "redis")
+@on("cluster-embedded", "cluster-simulated", REDIS)
 def test_a_command_that_does_not_run_keeps_its_reply(group, client, connect):
     script = client.register_script("return redis.call('INCR', KEYS[1])")
     with group.reply_lost("EVALSHA"):
@@ -105,7 +101,7 @@ def test_a_command_that_does_not_run_keeps_its_reply(group, client, connect):
     assert client.get("k") == b"1"
 
 
-@on("server")
+@on_a_server
 def test_a_block_that_loses_no_reply_fails_without_hiding_another_error(group):
     with pytest.raises(LocalServerError, match="no client has run ICNR"), group.reply_lost("ICNR"):
         pass
@@ -132,7 +128,7 @@ def test_slow_silent_and_cut_links(group, client):
     assert client.get("k") == b"v"
 
 
-@on("sentinels")
+@on("sentinels-embedded", "sentinels-simulated")
 def test_faults_apply_to_the_named_nodes_and_end_with_their_own_block(group, client, connect):
     replica = node_of(group, "replica")
     with group.clients_cut(replica):
@@ -143,7 +139,7 @@ def test_faults_apply_to_the_named_nodes_and_end_with_their_own_block(group, cli
             connect(replica)
 
 
-@on("server")
+@on_a_server
 def test_a_refusal_also_ends_for_a_paused_node(group, client):
     with group.refusing("OOM"):
         group.pause(group.port)
@@ -151,7 +147,7 @@ def test_a_refusal_also_ends_for_a_paused_node(group, client):
     assert client.set("k", 1)
 
 
-@on("server")
+@on_a_server
 def test_blocks_in_event_loops(group, client):
     async def refused() -> None:
         async with group.refusing("OOM"):
@@ -169,7 +165,7 @@ def test_blocks_in_event_loops(group, client):
     assert client.set("k", 1)
 
 
-@on("server")
+@on_a_server
 def test_the_relay_passes_large_values_half_closed_connections_and_the_death_of_a_server(group, client):
     value = bytes(range(256)) * 20_000
     assert client.set("k", value)
@@ -183,7 +179,6 @@ def test_the_relay_passes_large_values_half_closed_connections_and_the_death_of_
     assert client.ping()
 
 
-@pytest.mark.release(but_every=3)
 @everywhere
 @pytest.mark.parametrize(
     ("error", "text", "reads"),
@@ -212,14 +207,14 @@ def test_refusals(group, client, error, text, reads):
     assert client.config_get("maxmemory-policy") == {"maxmemory-policy": "allkeys-lru"}
 
 
-@on("cluster", "redis")
+@on("cluster-embedded", "cluster-simulated", REDIS)
 def test_a_cluster_that_is_down_refuses_only_keys(group, client):
     with group.refusing("CLUSTERDOWN"):
         first, refusal, last = client.pipeline(transaction=False).echo("a").get("k").eval("return 1", 0).execute(False)
     assert (first, type(refusal), last) == (b"a", redis.exceptions.ClusterDownError, 1)
 
 
-@on("server", "redis")
+@on("server-embedded", "server-simulated", "server-trivet", REDIS)
 def test_a_full_disk(group, client):
     def is_refused() -> bool:
         return "MISCONF" in str(client.pipeline(transaction=False).set("k", 1).execute(False)[0])
@@ -231,7 +226,7 @@ def test_a_full_disk(group, client):
     assert client.set("k", 2)
 
 
-@on("sentinels", "cluster", "redis")
+@on("sentinels-simulated", "cluster-embedded", REDIS)
 def test_a_lagging_replica_has_old_values(group, client, connect):
     replica = connect(node_of(group, "replica"))
     if isinstance(group, LocalCluster):
@@ -248,8 +243,7 @@ def test_a_lagging_replica_has_old_values(group, client, connect):
         assert time.monotonic() - start >= 0.049
 
 
-@pytest.mark.release(but_every=5)
-@on("server", "sentinels", "cluster", "watched")
+@on("server-trivet", "sentinels-embedded", "cluster-embedded", "watched-simulated")
 def test_data_age_and_links_do_not(group, client, connect):
     client.set("k", 1, ex=3600)
     client.set("{k}later", 1, ex=7200)
@@ -271,7 +265,7 @@ def test_data_age_and_links_do_not(group, client, connect):
     assert all(entry["duration"] < 1e9 for entry in client.slowlog_get())
 
 
-@on("server")
+@on_a_server
 def test_the_time_stays_after_a_restart_until_the_next_test(group, client):
     group.advance_time(3600)
     client.config_rewrite()
@@ -282,7 +276,8 @@ def test_the_time_stays_after_a_restart_until_the_next_test(group, client):
     assert client.time()[0] <= time.time()
 
 
-@on("redis")
+@pytest.mark.release
+@on(REDIS)
 def test_other_servers_refuse_to_move_their_clock(group, tmp_path):
     with pytest.raises(LocalServerError, match="redis-server cannot move its clock"):
         group.advance_time(1)
@@ -292,8 +287,7 @@ def test_other_servers_refuse_to_move_their_clock(group, tmp_path):
         assert int(call(node.port, "TIME")[0]) <= time.time()
 
 
-@pytest.mark.release(but_every=2)
-@on("cluster", "watched", "redis")
+@on("cluster-embedded", "watched-simulated", REDIS)
 def test_a_half_moved_slot(group, client, connect):
     source = group.primary_of("k")
     client.mset({"k": 1, "{k}other": 2})
@@ -308,7 +302,6 @@ def test_a_half_moved_slot(group, client, connect):
     assert group.primary_of("k") == source
 
 
-@pytest.mark.release(but_every=3)
 @everywhere
 def test_the_next_test_begins_clean(group, client):
     settings, users = client.config_get("*"), client.acl_list()
@@ -329,7 +322,7 @@ def test_the_next_test_begins_clean(group, client):
     assert client.set("k", 1)
 
 
-@on("server")
+@on_a_server
 @pytest.mark.parametrize(
     ("misuse", "text"),
     [
@@ -356,14 +349,13 @@ def test_what_is_not_possible_says_so(group, misuse, text):
         pass
 
 
-@on("server")
+@on_a_server
 def test_a_changed_password_needs_new_servers(group, client):
     client.config_set("requirepass", "another")
     assert not group.clean()
 
 
-@pytest.mark.release(but_every=2)
-@on("cluster", "watched", "redis")
+@on("cluster-embedded", "watched-simulated", REDIS)
 def test_a_new_primary_takes_a_slot(group, client, connect):
     client.set("k", 1)
     with pytest.raises(LocalServerError, match="another running primary"):

@@ -22,12 +22,10 @@ print(sys.frozen, replies[1].decode(), b"summary" in replies)
 """  # noqa: E501
 
 
-@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @pytest.mark.whole_path
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("form", ["--onefile", "--onedir"])
-def test_a_frozen_application_keeps_its_data(tmp_path, form):
+def test_a_frozen_application_keeps_its_data(tmp_path):
     (tmp_path / "shop.py").write_text(APPLICATION)
     # PyInstaller cannot follow an editable installation, and would bundle much of what else the tests need.
     unwanted = shutil.ignore_patterns(".*", "build", "tests", "__pycache__", "*.egg-info")
@@ -36,10 +34,10 @@ def test_a_frozen_application_keeps_its_data(tmp_path, form):
     for command in (
         [sys.executable, "-m", "venv", "--without-pip", "venv"],
         [sys.executable, "-m", "pip", f"--python={python}", "install", "-q", "--no-compile", source, "pyinstaller"],
-        [python, "-m", "PyInstaller", "--log-level=WARN", form, "shop.py"],
+        [python, "-m", "PyInstaller", "--log-level=WARN", "--onefile", "shop.py"],
     ):
         subprocess.run(command, cwd=tmp_path, env=variables, check=True)
-    program = tmp_path / ("dist/shop" if form == "--onefile" else "dist/shop/shop")
+    program = tmp_path / "dist/shop"
     for runs in (1, 2):
         output = subprocess.check_output([program], cwd=tmp_path, env={"TMPDIR": str(tmp_path)}, text=True)
         assert output == f"True [{runs}] True\n"

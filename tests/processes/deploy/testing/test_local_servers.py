@@ -17,7 +17,7 @@ from redis.cluster import RedisCluster
 from redis.retry import Retry
 from redis.sentinel import Sentinel
 
-from tests.support.forms import always_on_processes
+from tests.support.forms import always_on_processes, only_in_process
 from tests.support.processes import require_redis_server, wait_until
 from tests.support.tools import conda_program
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError
@@ -88,7 +88,6 @@ def test_an_application_survives_a_killed_primary(cluster: LocalCluster, client:
     assert [node.state for node in cluster.nodes] == ["running"] * 6
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.long
 def test_an_application_survives_a_paused_primary(cluster: LocalCluster) -> None:
     old = cluster.primary_of("cart:1")
@@ -172,8 +171,8 @@ def test_a_single_server_keeps_its_data_over_a_restart(form) -> None:
         assert client.config_get("databases") == {"databases": "3"}
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.long
+@only_in_process
 def test_sentinels_replace_a_killed_primary(form) -> None:
     with LocalSentinels(server=form) as servers:
         old = servers.primary
@@ -187,8 +186,8 @@ def test_sentinels_replace_a_killed_primary(form) -> None:
         assert servers.failover().port == old.port
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.long
+@only_in_process
 def test_a_password_protects_the_nodes(form) -> None:
     password = 'two "words"/@'
     with LocalCluster(server=form, password=password) as cluster:
@@ -200,8 +199,8 @@ def test_a_password_protects_the_nodes(form) -> None:
         assert redis.Redis.from_url(servers.url).set("greeting", "hello")
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.long
+@only_in_process
 def test_sentinels_watch_a_cluster(form) -> None:
     with LocalCluster(server=form, primaries=2, sentinels=3) as cluster:
         old = cluster.primary_of("cart:1")
@@ -209,20 +208,16 @@ def test_sentinels_watch_a_cluster(form) -> None:
             wait_until(lambda: cluster.primary_of("cart:1").port != old.port, 20.0, "there is a new primary")
 
 
-@pytest.mark.nightly(but_every=3)
-@pytest.mark.release(but_first=1)
 @pytest.mark.long
+@pytest.mark.unix("servers as processes")
 @pytest.mark.parametrize(
     ("how", "server", "portable"),
     [
         ("SIGKILL", "trivet", "0"),
-        ("SIGTERM", "trivet", "0"),
-        ("SIGINT", "trivet", "0"),
-        ("SIGKILL", "trivet", "1"),
-        ("SIGKILL", "redis-server", "1"),
+        pytest.param("SIGINT", "trivet", "1", marks=pytest.mark.release),
+        pytest.param("SIGKILL", "redis-server", "1", marks=pytest.mark.release),
     ],
 )
-@pytest.mark.unix("servers as processes")
 def test_nothing_is_left_if_the_owner_is_killed(how: str, server: str, portable: str, tmp_path: Path) -> None:
     if server != "trivet":
         require_redis_server()

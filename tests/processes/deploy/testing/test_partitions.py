@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 import redis
 
-from tests.support.forms import FORMS, always_on_processes
+from tests.support.forms import IN_PROCESS, always_on_processes, only_in_process
 from tests.support.processes import wait_until
 from trivet_deploy import LocalCluster, LocalSentinels, Node
 from trivet_deploy.faults import links
@@ -75,7 +75,7 @@ def test_a_restarted_node_can_be_cut_off_again(cluster: LocalCluster) -> None:
         wait_until(lambda: cluster.primary_of("cart:1").port != node.port, 20.0, "there is a new primary")
 
 
-@pytest.mark.release(but_every=2)
+@only_in_process
 def test_sentinels_replace_a_separated_primary_of_a_cluster(form) -> None:
     with LocalCluster(server=form, sentinels=3) as watched:
         old = watched.primary_of("cart:1")
@@ -84,8 +84,10 @@ def test_sentinels_replace_a_separated_primary_of_a_cluster(form) -> None:
         assert [node.port for node in watched.replicas_of("cart:1")] == [old.port]
 
 
-@pytest.mark.release(but_every=3)
-@pytest.mark.parametrize("server", [*FORMS, pytest.param("redis-server", marks=pytest.mark.needs("redis-server"))])
+@pytest.mark.parametrize(
+    "server",
+    [*IN_PROCESS, pytest.param("redis-server", marks=[pytest.mark.release, pytest.mark.needs("redis-server")])],
+)
 def test_writes_to_a_primary_that_sentinels_cannot_reach_are_lost(server: str) -> None:
     with LocalSentinels(server=server) as group:
         old = group.primary

@@ -5,6 +5,7 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+from tests.support.amount import scaled
 from trivet_deploy import LocalSentinels, LocalServerError
 
 FORMS = [pytest.param("trivet", marks=pytest.mark.long), pytest.param("embedded", marks=pytest.mark.long), "simulated"]
@@ -34,9 +35,8 @@ def test_each_write_counts_once_through_all_faults(server):
         assert (servers.proxy_url, client.get("count")) == (url, None)
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_chaos_strikes_behind_the_proxy(seed):
     with LocalSentinels(proxy=True, sync=True, server="simulated", seed=seed) as servers, client_of(servers) as client:
         with servers.chaos(rate=0.3) as chaos:

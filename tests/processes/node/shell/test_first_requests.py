@@ -20,7 +20,6 @@ def first_reply_after_loading(node, request):
     return reply
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("command", [b"BGSAVE", b"BGREWRITEAOF"])
 def test_background_work_can_start_at_once(tmp_path, command):
     with start_trivet_node(tmp_path, "--key-load-delay", "10000") as node, ThreadPoolExecutor() as pool:
