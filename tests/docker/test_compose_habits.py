@@ -74,8 +74,12 @@ class Project:
         docker("rm", "--force", *map(self.container, services))
         docker("volume", "rm", *(f"{PROJECT}_{service}" for service in services))
 
-    def shorten_the_wait_of_form(self):
-        """Otherwise it fails only after a minute, or two with its second attempt."""
+    def start_for_impatient_form(self, *servers):
+        """Start servers, and shorten the minute after which `form` fails. Their start must not use up that time."""
+        self.run(f"up -d {' '.join(servers)}")
+        for server in servers:
+            ping = f"exec -T {server} redis-cli -p {26379 if server in SENTINELS else 6379} ping"
+            wait_until(lambda ping=ping: self.status(ping) == 0, PATIENCE_S, f"{server} answers")
         for path in self.directory.rglob("docker-compose.yml"):
             text = path.read_text().replace("restart: on-failure:1", 'restart: "no"')
             path.write_text(re.sub(r"\bform (?=--replicas|--no-cluster)", "form --timeout 10 ", text))
@@ -128,7 +132,7 @@ def test_the_commands_of_ci_build_the_image_and_end_with_a_true_status(project, 
     project.run("up --wait ready")
     assert project.ask("node-1", "-c", "set", "b", "1") == "OK"
     project.lose_volumes("node-1", "node-4")
-    project.shorten_the_wait_of_form()
+    project.start_for_impatient_form("node-1", "node-4")
     assert project.status("up -d ready") != 0
     assert "give-up-shard" in project.run("logs form")
 
@@ -178,6 +182,6 @@ def test_up_fails_if_most_sentinels_have_lost_their_votes(project):
     project.run("up --wait")
     project.run("down --timeout 5")
     docker("volume", "rm", f"{PROJECT}_sentinel-2", f"{PROJECT}_sentinel-3")
-    project.shorten_the_wait_of_form()
+    project.start_for_impatient_form("node-1", "node-2", *SENTINELS)
     assert project.status("up --wait") != 0
     assert "not ready" in project.run("logs ready")
