@@ -74,6 +74,7 @@ _RULES = (
 )
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("rules", _RULES)
 def test_every_command_needs_the_same_permissions(pair: tuple[ServerProcess, ServerProcess], rules: str) -> None:
     for server in pair:

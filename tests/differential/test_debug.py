@@ -94,6 +94,7 @@ def _both(pair: tuple[ServerProcess, ServerProcess], requests: list[list[bytes]]
     return list(zip(*answers, strict=True))
 
 
+@pytest.mark.release
 def test_the_same_data_has_the_same_digest_before_and_after_a_reload(pair: tuple[ServerProcess, ServerProcess]) -> None:
     rng = random.Random(7)
     requests = [[b"FLUSHALL"]]

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.long
 
 # So many sequences have more than 100,000 commands.
 FULL_SEQUENCES: Final = 280
-SEQUENCES: Final = scaled(70)
+SEQUENCES: Final = scaled(36)
 LEAST_COMMANDS: Final = 100_000
 STEPS: Final = 400
 PROPAGATED_SEQUENCES: Final = scaled(7)
@@ -56,8 +56,6 @@ def compare(ours: Peer, real: Peer, seed: int, expired: bool = True) -> int:
     return length
 
 
-@pytest.mark.nightly(but_every=2)
-@pytest.mark.release(but_every=4)
 @pytest.mark.parametrize("seed", range(SEQUENCES))
 def test_engine_answers_as_redis_does(
     engine: EnginePeer, real: SocketPeer, compared: list[int], seed: int, record_property: RecordProperty

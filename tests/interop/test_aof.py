@@ -62,7 +62,6 @@ def check_folder(server: ServerProcess) -> None:
     assert "All AOF files and manifest are valid" in checked.stdout, checked.stdout[-2000:]
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("preamble", ["yes", "no"])
 def test_redis_server_and_a_node_use_the_same_folder(tmp_path: Path, preamble: str) -> None:
     require_redis_server()
@@ -291,8 +290,10 @@ def test_a_replica_writes_its_file_anew_after_a_synchronization(tmp_path: Path) 
         assert replica.call("MGET", "a", "old") == [b"2", None]
 
 
-@pytest.mark.parametrize("options", [OPTIONS, (*OPTIONS, "--aof-use-rdb-preamble", "no"), ("--save", "3600 1")])
-@pytest.mark.parametrize("kind", ["kill", "stop"])
+@pytest.mark.parametrize(
+    ("kind", "options"),
+    [("kill", OPTIONS), ("stop", (*OPTIONS, "--aof-use-rdb-preamble", "no")), ("kill", ("--save", "3600 1"))],
+)
 def test_a_replica_has_its_data_on_disk_when_it_is_synchronized(
     tmp_path: Path, options: tuple[str, ...], kind: str
 ) -> None:

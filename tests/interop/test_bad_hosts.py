@@ -12,7 +12,7 @@ from trivet_wire.config_text import to_text
 from trivet_wire.connection import ErrorReply, connect
 from trivet_wire.process.host import SystemHost
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 PASTED = "localhost”".encode()
 NAMES = [PASTED, b"caf\xe9", b"localhost\0", "“two words\n”".encode()]

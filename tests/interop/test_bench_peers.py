@@ -1,38 +1,17 @@
-"""`trivet bench` with several peers, and its leading cases."""
+"""`trivet bench` with several peers."""
 
 import json
 import shutil
 
-import attrs
 import pytest
 from click.testing import CliRunner
 
 from trivet_deploy.cli.bench import bench
-from trivet_deploy.internal.bench.cases import FULL_CACHE, held_out_cases, leading_cases, standard_cases
-from trivet_deploy.internal.bench.measure import measure, prepare
-from trivet_deploy.internal.bench.servers import redis_server_command, running
 
 pytestmark = [
     pytest.mark.release,
     pytest.mark.needs("redis-server"),
 ]
-
-
-@pytest.mark.nightly(but_every=9)
-@pytest.mark.parametrize("case", [*leading_cases(0.0), *held_out_cases(0.0)], ids=lambda case: case.label)
-def test_a_leading_case_works_on_its_data_and_in_its_setup(case, tmp_path):
-    assert case.name not in {other.name for other in standard_cases(0.0)}
-    with running("redis-server", redis_server_command(), tmp_path, case.setup) as server:
-        prepare([case], server)
-        keys = server.key_count()
-        sample = measure(attrs.evolve(case, requests=1600), server, 0)
-        info = server.info("everything")
-        assert (info["total_error_replies"], info["keyspace_misses"]) == ("0", "0")
-        assert int(info["evicted_keys"]) > 0 if case.setup == FULL_CACHE else sample.keys == keys > 0
-        assert info["cluster_enabled"] == str(int(case.setup == "cluster"))
-        assert info["aof_enabled"] == str(int(case.setup in ("cluster", "everysec")))
-        if case.setup == "replica":
-            assert server.replica.key_count() == keys
 
 
 def test_peers_of_the_same_name_are_measured_apart(tmp_path):

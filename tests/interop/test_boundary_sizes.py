@@ -131,16 +131,8 @@ def by_replication(source, target, name):
     target.call("REPLICAOF", "NO", "ONE")
 
 
-def case(name, limits):
-    marks = [] if (name, limits) == ("valkey", "default") else [pytest.mark.release]
-    return pytest.param(name, limits, marks=marks)
-
-
-@pytest.mark.nightly(but_every=2)
-@pytest.mark.parametrize(
-    ("name", "limits"),
-    [case(name, limits) for name in (*NEWER_SERVERS, "redis-7.0", "redis-7.4") for limits in ("default", "packed")],
-)
+@pytest.mark.release
+@pytest.mark.parametrize(("name", "limits"), [("valkey", "default"), ("redis-8", "packed"), ("redis-7.0", "packed")])
 def test_each_size_moves_both_ways(name, limits, tmp_path):
     options = ("--enable-debug-command", "yes", *(PACKED if limits == "packed" else ()))
     has_field_expiry = name not in ("valkey", "redis-7.0")

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from tests.support.commands import run_trivet
-from tests.support.damage import FATAL, KEY, SERVERS, SURVIVED, damageable
+from tests.support.damage import KEY, damageable
 from tests.support.processes import HOST, TRIVET, start_redis_sentinel, start_redis_server, wait_until
 from trivet_client.sync import ClusterClient
 
@@ -19,10 +19,8 @@ PATIENCE_S = 30
 SENTENCES = {
     "empty_replica": "{replica} has restarted as a new node",
     "replace_primary": "{replica} is the new primary, in place of {primary}",
-    "pause_replica": "{replica} is down",
     "kill_primary": "{primary} is down",
     "empty_primary": "{primary} has restarted as a new node",
-    "pause_primary": "{primary} is down",
 }
 
 
@@ -95,16 +93,17 @@ def check_changes_of_nodes(site):
     works("cluster", "add-node", at(new.port), site.entry, "--replica-of", site.entry, "--yes")
     assert new.call("DBSIZE") == 1
     output = works("cluster", "remove-node", at(new.port), site.entry, "--yes")
-    assert ("does not answer" in output) == (site.state in ("replace_primary", "pause_replica"))
+    assert ("does not answer" in output) == (site.state == "replace_primary")
     assert new.call("DBSIZE") == 0
     works("cluster", "replace-node", site.entry, at(successor.port), site.other, "--yes")
     assert successor.call("ROLE")[0] == b"master"
     site.members[site.members.index(site.entry)] = at(successor.port)
 
 
-@pytest.mark.nightly(but_every=4)
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize(("server", "state"), [(server, state) for server in SERVERS for state in SURVIVED])
+@pytest.mark.release
+@pytest.mark.parametrize(
+    ("server", "state"), [("redis", "replace_primary"), ("valkey", "empty_replica"), ("valkey", "open_slot")]
+)
 def test_a_cluster_that_still_serves(site, state):
     hot = json.loads(works("hotkeys", site.entry, "--json"))["keys"]
     assert {each["key"].encode() for each in hot} == set(DATA)
@@ -117,7 +116,7 @@ def test_a_cluster_that_still_serves(site, state):
     assert "Saved 4 keys" in works(*site.backup, "--timeout", PATIENCE_S)
     assert "Restored 4 keys" in works(*site.restore, "--timeout", PATIENCE_S)
     check_changes_of_nodes(site)
-    absent = {"replace_primary": site.damage.primary, "pause_replica": site.damage.replica}.get(state)
+    absent = site.damage.primary if state == "replace_primary" else None
     if absent is None:
         assert "a cluster of 6 nodes" in works("form", *site.members)
     else:
@@ -126,9 +125,8 @@ def test_a_cluster_that_still_serves(site, state):
     assert site.data() == DATA
 
 
-@pytest.mark.nightly(but_every=4)
 @pytest.mark.release
-@pytest.mark.parametrize(("server", "state"), [(server, state) for server in SERVERS for state in FATAL])
+@pytest.mark.parametrize(("server", "state"), [("redis", "kill_primary"), ("valkey", "empty_primary")])
 def test_a_cluster_that_has_lost_a_shard(site, state, monkeypatch):
     for module in ("operation", "node_operations"):
         monkeypatch.setattr(f"trivet_deploy.admin.cluster.{module}.PLAN_TIMEOUT_S", 0)

@@ -68,7 +68,6 @@ def writing(server: ServerProcess) -> Iterator[None]:
         writer.join()
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize(("primary_kind", "replica_kind"), PAIRS)
 def test_digests_are_equal(tmp_path: Path, primary_kind: str, replica_kind: str) -> None:
     options = ("--enable-debug-command", "yes", "--repl-backlog-size", "100mb", *WITHOUT_PINGS)
@@ -98,7 +97,7 @@ def test_digests_are_equal(tmp_path: Path, primary_kind: str, replica_kind: str)
         assert info(replica, "stats")["sync_full"] == "0"
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize(("primary_kind", "replica_kind"), PAIRS)
 def test_a_link_that_was_broken_for_longer_than_the_timeout(
     tmp_path: Path, primary_kind: str, replica_kind: str

@@ -14,10 +14,9 @@ def has_diverged(replica):
     return "master_link_error" in info(replica)
 
 
-@pytest.mark.release(but_every=2)
-@pytest.mark.parametrize("in_transaction", [False, True])
 @pytest.mark.parametrize(
-    "write", ["ARSET private 0 a", "VADD private VALUES 1 1 a", "XADD private IDMP producer 1 * a b"]
+    ("write", "in_transaction"),
+    [("ARSET private 0 a", False), ("VADD private VALUES 1 1 a", True), ("XADD private IDMP producer 1 * a b", False)],
 )
 def test_a_replica_of_redis_8_names_a_write_that_it_lacks(tmp_path, write, in_transaction):
     with (

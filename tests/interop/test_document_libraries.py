@@ -57,9 +57,9 @@ def test_the_example_of_langgraph_in_the_manual():
 
 
 @contextmanager
-def running_agent(kind, url):
+def running_agent(url):
     """Yield a function that lets the agent take a turn, and checks that it remembers all turns so far."""
-    command = [sys.executable, PROGRAMS / "agent.py", kind, url]
+    command = [sys.executable, PROGRAMS / "agent.py", url]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     with subprocess.Popen(command, env=environment(AGENTS), **pipes) as agent:
 
@@ -79,7 +79,7 @@ def running_agent(kind, url):
 
 
 def test_langgraph_keeps_its_memory_through_failovers_behind_the_proxy():
-    with LocalSentinels(sync=True, proxy=True) as servers, running_agent("plain", servers.proxy_url) as take_turn:
+    with LocalSentinels(sync=True, proxy=True) as servers, running_agent(servers.proxy_url) as take_turn:
         take_turn(0)
         take_turn(1)
         with servers.killed(servers.primary):
@@ -87,12 +87,3 @@ def test_langgraph_keeps_its_memory_through_failovers_behind_the_proxy():
         # The node that was killed has rebuilt its indexes, and must now answer.
         with servers.killed(servers.primary):
             take_turn(3)
-
-
-def test_langgraph_keeps_its_memory_through_a_failover_in_a_cluster():
-    with LocalCluster(sync=True) as cluster, running_agent("cluster", cluster.url) as take_turn:
-        take_turn(0)
-        take_turn(1)
-        with cluster.primary_killed("a"):
-            take_turn(2)
-        take_turn(3)

@@ -1,4 +1,7 @@
-"""`trivet drill` on processes: with WAIT, no scenario loses a write. The reports stay under build/drills."""
+"""`trivet drill` on processes: with WAIT, no write is lost. The reports stay under build/drills.
+
+`trivet drill all --no-sync --wait` checks the same for the other scenarios.
+"""
 
 import json
 import subprocess
@@ -7,17 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from trivet_deploy.drills.scenarios import SCENARIOS
-
 pytestmark = pytest.mark.long
 
 REPORTS = Path(__file__).resolve().parents[2] / "build/drills"
-CASES = [name for name, each in SCENARIOS.items() if each.is_in_all]
 
 
-@pytest.mark.nightly(but_every=6)
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("scenario", CASES)
+@pytest.mark.parametrize("scenario", ["kill-primary", pytest.param("rolling-restart", marks=pytest.mark.release)])
 def test_no_replicated_write_is_lost(scenario: str) -> None:
     command = [sys.executable, "-m", "trivet_deploy.cli", "drill", scenario, "--no-sync", "--wait", "--seed", "1"]
     done = subprocess.run(

@@ -164,7 +164,6 @@ def test_a_stranger_on_the_cluster_bus_cannot_fill_the_memory(tmp_path: Path) ->
         assert _is_cut_off(stranger, b"x" * _MB, 50 * _MB)
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize(
     "script",
     [

@@ -10,12 +10,11 @@ from trivet_deploy.admin.cluster.view import ClusterConnections
 from trivet_wire.addresses import Address
 from trivet_wire.slots import key_slot
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 FAILOVER_TIMEOUT_S = 20.0
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("kind", KINDS)
 async def test_an_importing_node_learns_the_new_owner(kind: str) -> None:
     with kit_cluster(kind) as running:

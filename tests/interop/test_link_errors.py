@@ -11,7 +11,7 @@ from tests.support.processes import HOST, ServerProcess, start_sentinel, start_s
 from trivet_wire.host.streams import accept_streams
 from trivet_wire.process.host import SystemHost
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 # Runs the module that its first argument names. A call fails while the directory has a file with the function's name.
 _WITH_FAULTS = """

@@ -10,9 +10,9 @@ from collections import Counter
 
 import pytest
 
+from tests.support.amount import scaled
 from tests.support.linting import SETTINGS, is_refused, refusing_rules, send, three_shards_of_valkey
 from tests.support.processes import require_redis_server
-from tests.support.tools import newer_server
 from trivet_client import Options
 from trivet_deploy import LocalServer
 from trivet_deploy.lint.linter import Linter
@@ -114,13 +114,13 @@ def shards():
         yield ports
 
 
-@pytest.mark.release(but_first=3)
-@pytest.mark.parametrize(("seed", "program"), list(enumerate(["trivet", "valkey", "redis-server"] * 4)))
+@pytest.mark.parametrize("program", ["trivet", pytest.param("redis-server", marks=pytest.mark.release)])
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_random_requests(shards, seed, program):
     if program == "redis-server":
         require_redis_server()
     requests, seen = Requests(seed), Counter()
-    with LocalServer(server=newer_server(program) if program == "valkey" else program, settings=SETTINGS) as single:
+    with LocalServer(server=program, settings=SETTINGS) as single:
         address = single.servers[0].direct_address
         send(address.port, [["FUNCTION", "LOAD", LIBRARY]])
         for _ in range(500):

@@ -17,7 +17,7 @@ from trivet_deploy.lint.linter import Linter
 from trivet_deploy.lint.report import Report
 from trivet_wire.quoting import split_words
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 HEAD = "import sys; URL, NAME = sys.argv[1:]\n"
 PROGRAMS = {
@@ -144,7 +144,6 @@ def linted(lines):
     return linter.report
 
 
-@pytest.mark.release(but_first=4)
 @pytest.mark.parametrize(("library", "name", "rules"), CASES, ids=[f"{library}-{name}" for library, name, _ in CASES])
 def test_the_cluster_agrees(shards, library, name, rules):
     packages = {"PYTHONPATH": str(install_apart("channels-redis>=4.3"))} if library == "channels" else {}

@@ -20,7 +20,7 @@ from tests.support.processes import (
 )
 from tests.support.servers import caught_up, info
 
-pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
+pytestmark = pytest.mark.long
 
 _GROUP: Final = "mymaster"
 

@@ -17,7 +17,7 @@ from tests.support.servers import replicate
 from tests.support.tools import NEWER_SERVERS, newer_server
 from trivet_wire.reply_parsing import info_fields
 
-pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1), pytest.mark.parametrize("name", NEWER_SERVERS)]
+pytestmark = pytest.mark.long
 
 
 class Load:
@@ -98,6 +98,7 @@ def copied_under_load(name, directory):
             yield old, new, load
 
 
+@pytest.mark.parametrize("name", ["valkey", pytest.param("redis-8", marks=pytest.mark.release)])
 def test_there_and_back_without_sentinels(name, tmp_path):
     with copied_under_load(name, tmp_path) as (old, new, load):
         for one, other in ((old, new), (new, old)):
@@ -112,6 +113,8 @@ def test_there_and_back_without_sentinels(name, tmp_path):
         assert [int(field(each, "sync_full")) for each in (old, new)] == [1, 0]
 
 
+@pytest.mark.release
+@pytest.mark.parametrize("name", ["redis-8"])
 def test_with_sentinels_of_trivet(name, tmp_path):
     with copied_under_load(name, tmp_path) as (old, new, load):
         watch = (f"sentinel monitor m {HOST} {port_of(old)} 1", f"sentinel auth-pass m {PASSWORD}")
@@ -123,6 +126,7 @@ def test_with_sentinels_of_trivet(name, tmp_path):
         assert_equal_data(load, new, old)
 
 
+@pytest.mark.parametrize("name", ["valkey"])
 def test_with_their_own_sentinels(name, tmp_path):
     with copied_under_load(name, tmp_path) as (old, new, load):
         file = tmp_path / "sentinel.conf"
@@ -138,6 +142,7 @@ def test_with_their_own_sentinels(name, tmp_path):
         assert_equal_data(load, new, old)
 
 
+@pytest.mark.parametrize("name", NEWER_SERVERS)
 def test_only_redis_reads_snapshots_with_expiring_fields(name, tmp_path):
     with start_trivet_node(tmp_path) as node, start_newer_server(name, tmp_path) as old:
         node.call("HSET", "h", "a", 1)
@@ -153,6 +158,7 @@ def test_only_redis_reads_snapshots_with_expiring_fields(name, tmp_path):
             assert old.call("HPEXPIRETIME", "h", "FIELDS", 1, "a") == [2**42]
 
 
+@pytest.mark.parametrize("name", ["valkey", pytest.param("redis-8", marks=pytest.mark.release)])
 def test_a_shard_of_a_cluster_is_imported(name, tmp_path):
     options = ("--cluster-enabled", "yes", "--requirepass", PASSWORD)
     with (

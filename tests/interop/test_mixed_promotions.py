@@ -30,7 +30,7 @@ def wait_for_replica(sentinel):
     wait_until(knows_it, TIMEOUT_S, "the sentinel knows the replica")
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize("old_part", ["nodes", "sentinel"])
 def test_a_shard_fails_over(old_part, tmp_path):
     release = install(RELEASES[-1])

@@ -34,12 +34,6 @@ class LastRelease(TrivetBackend):
         return Program(server.name, COMMAND, argv, server.log_path)
 
 
-def kinds(usual):
-    others = [name for name in ("redis-8", "redis-server", "valkey", "last-release", "trivet") if name != usual]
-    cases = [usual, *(pytest.param(name, marks=pytest.mark.release) for name in others)]
-    return lambda test: pytest.mark.needs("git")(pytest.mark.parametrize("kind", cases)(test))
-
-
 def servers_of(group_class, kind, **settings):
     server = LastRelease() if kind == "last-release" else newer_server(kind) if kind in ("valkey", "redis-8") else kind
     group = group_class(server=server, down_after_ms=STEADY_MS, settings={"appendonly": "no", "save": ""} | settings)
@@ -75,8 +69,7 @@ def replica_empty(group, primary, replica):
     group.wait_healthy()
 
 
-@pytest.mark.nightly(but_first=1)
-@kinds("redis-server")
+@pytest.mark.parametrize("kind", ["redis-server", pytest.param("redis-8", marks=pytest.mark.release)])
 def test_each_kind_of_difference_is_named(kind):
     with servers_of(LocalSentinels, kind) as group:
         cases = verdicts.CASES | ({} if kind == "redis-server" else verdicts.FIELD_CASES)
@@ -85,8 +78,8 @@ def test_each_kind_of_difference_is_named(kind):
         assert ("Disks not tried: 5" in shown) == (kind not in ("trivet", "last-release"))
 
 
-@pytest.mark.nightly(but_first=1)
-@kinds("valkey")
+@pytest.mark.release
+@pytest.mark.parametrize("kind", ["valkey"])
 def test_under_load_only_true_differences_are_named(kind):
     with servers_of(LocalSentinels, kind) as group:
         primary, replica = pair_of(group)
@@ -96,8 +89,8 @@ def test_under_load_only_true_differences_are_named(kind):
         assert (found.differences, found.skipped) == (wanted, {}), found.text
 
 
-@pytest.mark.nightly(but_every=2)
-@kinds("valkey")
+@pytest.mark.release
+@pytest.mark.parametrize("kind", ["valkey", pytest.param("last-release", marks=pytest.mark.needs("git"))])
 def test_a_damaged_cluster(kind, monkeypatch):
     monkeypatch.setattr(walk, "_SLOT_PATIENCE_S", 1)
     with servers_of(LocalCluster, kind) as cluster:
@@ -115,9 +108,8 @@ def test_a_damaged_cluster(kind, monkeypatch):
         assert_all_tools_tell(port, "no-primary")
 
 
-@pytest.mark.nightly(but_every=4)
 @pytest.mark.release
-@kinds("redis-server")
+@pytest.mark.parametrize("kind", ["redis-server"])
 def test_a_paused_node_of_a_cluster(kind):
     with servers_of(LocalCluster, kind) as cluster:
         paused, (replica,) = cluster.primary_of(KEY), cluster.replicas_of(KEY)
@@ -126,9 +118,8 @@ def test_a_paused_node_of_a_cluster(kind):
         assert Verdict(paused.port, "--data").document["status"] == "unknown"
 
 
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
-@kinds("redis-server")
+@pytest.mark.parametrize("kind", ["redis-server"])
 def test_damage_behind_sentinels(kind):
     with servers_of(LocalSentinels, kind) as group:
         store_keys(group)

@@ -89,6 +89,7 @@ def test_a_backup_is_restored(newer, tmp_path):
         assert data_of(node) == data_of(newer)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("requests", "what"),
     [

@@ -14,12 +14,12 @@ from tests.support.clusters import form_cluster
 from tests.support.processes import HOST, ServerProcess, require_redis_server, start_redis_server, wait_until
 from tests.support.writer import KEYS, Writer
 
-pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
+pytestmark = pytest.mark.long
 
 CLUSTER = [sys.executable, "-m", "trivet_deploy.cli", "cluster"]
 
 
-@pytest.fixture(params=["trivet", "redis"])
+@pytest.fixture(params=["trivet", pytest.param("redis", marks=pytest.mark.release)])
 def servers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list[ServerProcess]]:
     """Three primaries that form a cluster, and an empty node."""
     require_redis_server()
@@ -89,6 +89,7 @@ def test_a_killed_rebalancing_continues(servers: list[ServerProcess]) -> None:
     assert "[OK] All 16384 slots covered." in cli("--cluster", "check", address(first))
 
 
+@pytest.mark.release
 def test_weight_0_empties_only_the_named_node(servers):
     first, second, third, _ = servers
     command = ["rebalance", address(first), "--weight", f"{address(second)}=0"]
@@ -98,6 +99,7 @@ def test_weight_0_empties_only_the_named_node(servers):
     assert slot_counts(first) == {first.port: 8192, third.port: 8192}
 
 
+@pytest.mark.release
 def test_nodes_that_cannot_join(tmp_path: Path) -> None:
     with start_node(tmp_path) as member, start_node(tmp_path) as new:
 

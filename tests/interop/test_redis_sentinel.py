@@ -105,6 +105,7 @@ def keep_primary(sentinels: list[ServerProcess]) -> None:
         assert sentinel.call("SENTINEL", "SET", GROUP, "down-after-milliseconds", 60_000) == b"OK"
 
 
+@pytest.mark.release
 def test_the_sentinels_of_redis_repeat_a_failed_election_in_time(tmp_path: Path) -> None:
     with replicated(tmp_path, start_trivet_node) as servers, watched(tmp_path, servers[0], "rrr") as sentinels:
         nobody = b"f" * 40
@@ -123,6 +124,7 @@ def test_the_old_primary_is_demoted_when_it_comes_back(tmp_path: Path) -> None:
         assert {primary_port(sentinel) for sentinel in sentinels} == {new.port}
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("start", [start_trivet_node, start_redis_server])
 def test_the_target_of_failover_is_named_without_the_wait_for_down_after(tmp_path, start):
     with replicated(tmp_path, start) as servers, watched(tmp_path, servers[0], "ttt") as sentinels:
@@ -135,6 +137,7 @@ def test_the_target_of_failover_is_named_without_the_wait_for_down_after(tmp_pat
         assert new.call("GET", "key") == b"kept"
 
 
+@pytest.mark.release
 def test_a_former_primary_is_promoted_if_all_newer_nodes_are_lost(tmp_path: Path) -> None:
     with replicated(tmp_path) as servers, watched(tmp_path, servers[0], "ttt") as sentinels:
         fail_over(servers, sentinels)
@@ -149,6 +152,7 @@ def test_a_former_primary_is_promoted_if_all_newer_nodes_are_lost(tmp_path: Path
         wait_until(lambda: role_of(servers[0]) == b"master", 20, "it is a primary")
 
 
+@pytest.mark.release
 def test_a_busy_primary_is_not_down(tmp_path: Path) -> None:
     script = """
         local start = redis.call('TIME')[1]
@@ -164,7 +168,6 @@ def test_a_busy_primary_is_not_down(tmp_path: Path) -> None:
             assert "+sdown master" not in sentinel.log()
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("kinds", ["trr", "ttr"])
 def test_one_quorum_with_redis_sentinel(tmp_path: Path, kinds: str) -> None:
     with replicated(tmp_path) as servers, watched(tmp_path, servers[0], kinds) as sentinels:
@@ -189,6 +192,7 @@ def test_each_kind_wins_with_the_votes_of_the_other(tmp_path: Path, kinds: str) 
         assert "+elected-leader" in sentinels[0].log()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("commander", [0, 1])
 def test_a_failover_on_command_is_followed_by_the_other_kind(tmp_path: Path, commander: int) -> None:
     """There is one sentinel of each kind. Each adopts the decision of the other from its hello message."""

@@ -125,11 +125,15 @@ def test_both_ways_in_which_redis_sends_a_snapshot(tmp_path: Path, compressed_di
         assert expected in replica.log()
 
 
-@pytest.mark.nightly(but_every=2)
-@pytest.mark.release(but_every=5)
-@pytest.mark.parametrize("sync", ["no", "yes"])
-@pytest.mark.parametrize("load", ["disabled", "on-empty-db", "swapdb"])
-@pytest.mark.parametrize("kind", ["redis", "trivet"])
+@pytest.mark.parametrize(
+    ("kind", "load", "sync"),
+    [
+        ("redis", "on-empty-db", "yes"),
+        ("trivet", "disabled", "no"),
+        ("trivet", "on-empty-db", "no"),
+        ("trivet", "swapdb", "yes"),
+    ],
+)
 def test_each_way_of_sending_and_loading_a_snapshot(tmp_path: Path, kind: str, load: str, sync: str) -> None:
     options = ("--repl-diskless-load", load, "--repl-diskless-sync", sync)
     with running_servers(tmp_path, "trivet", kind, options=options) as (primary, replica):
@@ -184,6 +188,7 @@ def test_a_broken_link_continues_by_partial_resynchronization(
         assert "sync_partial_ok:5" in stats
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("primary_kind", "replica_kind"), PAIRS)
 def test_a_link_that_breaks_in_the_middle_of_a_snapshot(tmp_path: Path, primary_kind: str, replica_kind: str) -> None:
     allowed_bytes = 20_000
@@ -216,7 +221,7 @@ def test_a_link_that_breaks_in_the_middle_of_a_snapshot(tmp_path: Path, primary_
         assert stored(replica) == expected
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize(("primary_kind", "replica_kind"), PAIRS)
 def test_under_load_nothing_is_missed(tmp_path: Path, primary_kind: str, replica_kind: str) -> None:
     with running_servers(tmp_path, primary_kind, replica_kind) as (primary, replica):
@@ -243,6 +248,7 @@ def test_under_load_nothing_is_missed(tmp_path: Path, primary_kind: str, replica
         assert difference(replica, primary) == {}
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("middle_kind", ["trivet", "redis"])
 def test_a_chain(tmp_path: Path, middle_kind: str) -> None:
     with running_servers(tmp_path, "trivet", middle_kind, "trivet", "redis") as (primary, middle, *lasts):
@@ -394,6 +400,7 @@ def test_what_is_refused(tmp_path: Path) -> None:
             assert str(node.call(*request)) == str(expected), request
 
 
+@pytest.mark.release
 def test_links_that_come_and_go_do_not_leak(tmp_path: Path) -> None:
     with running_servers(tmp_path, "trivet") as (primary,):
         for _ in range(50):

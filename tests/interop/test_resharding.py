@@ -120,6 +120,7 @@ def test_redis_cli_repairs_slots_that_stopped_half_way(servers: list[ServerProce
         assert "xyz" in cli("-c", "-p", servers[0].port, "GET", "aga"), f"{stop.__name__}: {output}"
 
 
+@pytest.mark.release
 def test_redis_cli_grows_and_shrinks_a_cluster(servers: list[ServerProcess], tmp_path: Path) -> None:
     entry = f"{HOST}:{servers[0].port}"
     lines = "".join(f"SET key:{number} {number}\n" for number in range(100))

@@ -15,7 +15,7 @@ from tests.support.cluster_processes import PATIENT, start_node
 from tests.support.clusters import form_cluster
 from tests.support.processes import HOST, free_port
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 PASSWORD = "a password"
 SHARDS = 3

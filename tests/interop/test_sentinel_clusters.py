@@ -88,6 +88,7 @@ def test_every_shard_of_a_redis_cluster_is_monitored_and_failed_over(cluster, tm
         assert any("refuses epoch" in sentinel.log() for sentinel in sentinels), "Redis knows no epoch in TAKEOVER"
 
 
+@pytest.mark.release
 def test_all_shards_fail_over_at_once(cluster: RunningCluster, tmp_path: Path) -> None:
     with watched(tmp_path, cluster) as sentinels:
         before = ports(sentinels[0])
@@ -99,6 +100,7 @@ def test_all_shards_fail_over_at_once(cluster: RunningCluster, tmp_path: Path) -
             wait_until(lambda s=sentinel: set(ports(s).values()) == set(survivors), 20, "all sentinels know them")
 
 
+@pytest.mark.release
 def test_a_failover_by_an_operator_is_followed(cluster: RunningCluster, tmp_path: Path) -> None:
     with watched(tmp_path, cluster, down_after_ms=5000) as sentinels:
         name, old = sorted(ports(sentinels[0]).items())[0]
@@ -109,6 +111,7 @@ def test_a_failover_by_an_operator_is_followed(cluster: RunningCluster, tmp_path
             assert "+try-failover" not in sentinel.log()
 
 
+@pytest.mark.release
 def test_a_restarted_sentinel_remembers_the_shards_and_needs_no_seed(cluster: RunningCluster, tmp_path: Path) -> None:
     seed = cluster.ports[-1]
     with watched(tmp_path, cluster) as sentinels:

@@ -9,7 +9,7 @@ from tests.support.processes import HOST, require_redis_server, start_trivet_nod
 from tests.support.servers import caught_up, info, replicate
 from tests.support.watching import FAILOVER_DEADLINE_S, knows_all, start_watching
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 GROUP = "m"
 KEYS = 1000
@@ -19,7 +19,6 @@ SLOW_LOAD = ("--key-load-delay", "8000")
 WRITES = 50
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("kind", ["trivet", "redis", "valkey"])
 def test_there_is_one_primary_and_no_write_is_lost(tmp_path, kind):
     if kind == "redis":

@@ -85,8 +85,14 @@ def start_on(file: Path, directory: Path, start: Any) -> ServerProcess:
     return server
 
 
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("command", [["SAVE"], ["BGSAVE"], ["SHUTDOWN", "SAVE"]])
+@pytest.mark.parametrize(
+    "command",
+    [
+        ["BGSAVE"],
+        pytest.param(["SAVE"], marks=pytest.mark.release),
+        pytest.param(["SHUTDOWN", "SAVE"], marks=pytest.mark.release),
+    ],
+)
 def test_redis_loads_our_snapshots(tmp_path: Path, command: list[str]) -> None:
     require_redis_server()
     with start_trivet_node(tmp_path) as node:
@@ -112,7 +118,6 @@ def test_redis_loads_our_snapshots(tmp_path: Path, command: list[str]) -> None:
     assert len(expected) == VALUES + 8
 
 
-@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("compression", ["yes", "no"])
 def test_we_load_snapshots_of_redis(tmp_path: Path, compression: str) -> None:
     require_redis_server()
@@ -170,7 +175,7 @@ def test_save_points(tmp_path: Path) -> None:
         assert "10 changes in 1 seconds. Saving..." in node.log()
 
 
-@pytest.mark.release(but_every=5)
+@pytest.mark.release
 @pytest.mark.parametrize(("position", "byte"), [(0, b"X"), (5, b"9"), (60, b""), (-30, b""), (-1, b""), (None, b"")])
 def test_a_broken_snapshot_is_refused_and_left_alone(tmp_path: Path, position: int | None, byte: bytes) -> None:
     """One byte is replaced, by `byte` if that is given. If `position` is None, half of the file is missing."""

@@ -149,7 +149,6 @@ def test_the_certificate_for_links_and_its_key_may_be_set_one_by_one(server: Tls
     assert "Unable to update TLS configuration. Check server logs." in str(missing)
 
 
-@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize(
     ("primary_kind", "replica_kind"), [("trivet", "trivet"), ("trivet", "redis"), ("redis", "trivet")]
 )
@@ -241,6 +240,7 @@ def test_a_missing_certificate_is_named(tmp_path: Path, certificates: Certificat
         STARTERS["trivet"](tmp_path, *options)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("kind", ["trivet", "redis"])
 def test_sentinels_fail_over_with_tls_only(kind: str, tmp_path: Path, certificates: Certificates) -> None:
     require_redis_server()
@@ -268,6 +268,7 @@ def test_sentinels_fail_over_with_tls_only(kind: str, tmp_path: Path, certificat
         )
 
 
+@pytest.mark.release
 async def test_our_client_uses_tls(tmp_path: Path, certificates: Certificates) -> None:
     options = ("--cluster-enabled", "yes", "--tls-cluster", "yes", "--tls-auth-clients", "no")
     node = TlsServer("trivet", tmp_path, certificates, *options)

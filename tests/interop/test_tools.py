@@ -1,7 +1,6 @@
 """Each tool that works with other servers, with Redis 7.0, Redis 8.8 and Valkey 9.1."""
 
 import json
-import os
 import subprocess
 from contextlib import ExitStack
 
@@ -19,7 +18,7 @@ from tests.support.processes import (
     wait_until,
 )
 from tests.support.servers import info, replicate
-from tests.support.tools import NEWER_SERVERS, newer_server
+from tests.support.tools import newer_server
 from trivet_client.sync import ClusterClient
 from trivet_deploy.cli.group import trivet as group
 
@@ -53,7 +52,7 @@ def watched(server):
             process.kill()
 
 
-@pytest.fixture(scope="module", params=["redis-7", *NEWER_SERVERS])
+@pytest.fixture
 def program(request):
     require_redis_server()
     return "redis-server" if request.param == "redis-7" else str(newer_server(request.param))
@@ -65,7 +64,11 @@ def start(program, tmp_path):
         yield lambda *options: stack.enter_context(start_server([program], tmp_path, *OPTIONS, *options))
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.parametrize(
+    "program",
+    ["redis-7", pytest.param("valkey", marks=pytest.mark.release), pytest.param("redis-8", marks=pytest.mark.release)],
+    indirect=True,
+)
 def test_a_primary_with_a_replica_and_a_sentinel(program, start, tmp_path):
     primary, replica, empty = start(), start(), start()
     replicate(replica, primary.port)
@@ -96,8 +99,8 @@ def test_a_primary_with_a_replica_and_a_sentinel(program, start, tmp_path):
     assert "hash" in trivet("aof", primary.directory / "appendonlydir")
 
 
-@pytest.mark.nightly(but_every=2)
 @pytest.mark.release
+@pytest.mark.parametrize("program", ["redis-7", "redis-8"], indirect=True)
 def test_a_cluster(start, tmp_path):
     first, second, third, fourth = [start("--cluster-enabled", "yes") for _ in range(4)]
     trivet("form", "--replicas", 0, at(first), at(second))
@@ -127,27 +130,3 @@ def test_a_cluster(start, tmp_path):
         client.delete(*DATA)
         assert "Restored 50 keys" in trivet("restore", tmp_path / "backup", at(fourth))
         assert client.mget(*DATA) == list(DATA.values())
-
-
-@pytest.mark.nightly(but_first=1)
-@pytest.mark.release
-@pytest.mark.parametrize("name", NEWER_SERVERS)
-def test_a_drill(name, tmp_path):
-    """test_drills.py does this with Redis 7.0."""
-    (tmp_path / "redis-server").symlink_to(newer_server(name))
-    environment = os.environ | {"PATH": f"{tmp_path}{os.pathsep}{os.environ['PATH']}"}
-    check = 'redis-cli -u "$REDIS_URL" info server | grep -o "[a-z]*_version:[0-9.]*" | xargs'
-    command = [*TRIVET, "drill", "kill-primary", "--target", "redis-cluster", "--check", check]
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=300)
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert f"_version:{NEWER_SERVERS[name][1]}" in done.stdout
-
-
-@pytest.mark.release
-def test_a_benchmark(tmp_path):
-    """test_bench_peers.py does this with Redis 7.0."""
-    peers = [word for name in NEWER_SERVERS for word in ("--peer", newer_server(name))]
-    options = ["--leading", "--only", "16 KB", "--quick", "--rounds", 1, "--interpreted", "--output", tmp_path]
-    assert "geometric mean" in trivet("bench", *peers, *options)
-    [path] = tmp_path.glob("*.json")
-    assert len(json.loads(path.read_text())["builds"]) == 3

@@ -15,7 +15,7 @@ from trivet_deploy.admin.monitoring.monitor import Monitor, open_monitor
 from trivet_deploy.model.health import check
 from trivet_wire.addresses import Address
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 
 @pytest.fixture(autouse=True)

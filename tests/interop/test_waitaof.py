@@ -53,7 +53,7 @@ def test_replicas_report_what_is_on_disk(servers, order):
     assert run(primary, "SET k 2", "WAIT 1 0", "WAITAOF 1 0 0", "WAITAOF 0 1 50")[1:] == ["1", "[1, 0]", "[1, 0]"]
 
 
-@pytest.mark.release(but_every=3)
+@pytest.mark.release
 @pytest.mark.parametrize("load", ["disabled", "swapdb"])
 @pytest.mark.parametrize("order", [1, -1], ids=["Redis follows", "Trivet follows"])
 def test_a_full_synchronization_counts_without_fsync(servers, order, load):

@@ -9,8 +9,6 @@ import redis
 from langgraph.checkpoint.redis import RedisSaver
 from langgraph.graph import START, StateGraph
 from langgraph.store.redis import RedisStore
-from redis.backoff import ConstantBackoff
-from redis.retry import Retry
 
 TOPICS = ("tea", "chess", "rain")
 
@@ -32,11 +30,7 @@ def recall(state, *, store):
     return {"recalled": store.search(("users", "ada"), query="chess", limit=1)[0].value["text"]}
 
 
-kind, url = sys.argv[1:]
-if kind == "cluster":
-    client = redis.RedisCluster.from_url(url, retry=Retry(ConstantBackoff(0.1), 600))
-else:
-    client = redis.Redis.from_url(url)
+client = redis.Redis.from_url(sys.argv[1])
 saver = RedisSaver(redis_client=client, ttl={"default_ttl": 60})
 store = RedisStore(client, index={"dims": len(TOPICS), "embed": embed, "fields": ["text"]})
 saver.setup()

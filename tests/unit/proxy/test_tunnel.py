@@ -31,8 +31,12 @@ def without_id(replies):
     return [reply | {b"id": 0} if isinstance(reply, dict) else reply for reply in replies]
 
 
-@pytest.mark.parametrize("step", [pytest.param(11, marks=pytest.mark.long), pytest.param(1, marks=pytest.mark.release)])
-@pytest.mark.parametrize("errors", [{}, NO_RECEIPTS], ids=["receipts", "none"])
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("errors", "step"),
+    [({}, 11), (NO_RECEIPTS, 11), pytest.param({}, 3, marks=pytest.mark.release)],
+    ids=["receipts", "none", "dense"],
+)
 @pytest.mark.parametrize("work", WORK, ids=range(len(WORK)))
 def test_a_break_at_any_byte_changes_no_reply(work, errors, step):
     whole = scene_with_user(10**6, errors)
