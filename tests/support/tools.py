@@ -32,8 +32,6 @@ NEWER_SERVERS = {"valkey": ("valkey-server", "9.1"), "redis-8": ("redis-server",
 REPORTED_REDIS = ("redis-server", "7.4")
 # It is built for old systems, so it lacks some calls of Linux.
 OTHER_PYTHON = ("python", "3.14")
-# lupa has no wheel for it yet.
-NEWEST_PYTHON = ("python", "3.15")
 ETCD = ("etcd", "3.4")
 KUBERNETES_PACKAGES = (("kubernetes", "1.34"), ETCD, ("coredns", "1.8"))
 KUBECTL = ("kubernetes-client", "1.34")
