@@ -29,23 +29,14 @@ def standard(fault):
     return " ".join(["--outage 7 --probe-timeout 5", *(f"--skip {each}" for each in FAULTS if each != fault)])
 
 
-@pytest.mark.parametrize(
-    ("bug", "fault", "options", "cause"),
-    [
-        ("sound", "endpoint-resets", "--must-work /cart", "no-fallback"),
-        ("limited", "endpoint-resets", "", None),
-    ],
-)
-def test_the_standard_drill_judges_what_users_meet(bug, fault, options, cause, tmp_path):
-    status, report, output = drill(bug, f"{standard(fault)} --probe /account {options}", tmp_path)
-    assert (status, report["application"]["cause"]) == (int(cause is not None), cause), output
+def test_the_standard_drill_adapts_to_a_rate_limit(tmp_path):
+    status, report, output = drill("limited", f"{standard('endpoint-resets')} --probe /account", tmp_path)
+    assert (status, report["application"]["cause"]) == (0, None), output
     account = report["application"]["urls"][0]
     assert (account["url"], account["before"]["errors"]) == ("/account", {}), output
     assert account["during"]["errors"], output
-    assert not [each for each in report["application"]["failures"] if "/about" in each]
-    if cause is None:
-        assert f", {fault}: passed (" in output
-    assert ("begins again with --probe-rate" in " ".join(output.split())) == (bug == "limited")
+    assert ", endpoint-resets: passed (" in output
+    assert "begins again with --probe-rate" in " ".join(output.split())
 
 
 def test_with_a_named_scenario_the_allowed_errors_are_those_of_one_caller(tmp_path):

@@ -175,10 +175,12 @@ def test_a_running_application_that_stays_with_the_old_primary_fails(proxy):
 
 
 @pytest.mark.release
-def test_a_running_application_behind_the_proxy_passes_all_scenarios(proxy):
+def test_a_running_application_behind_the_proxy_passes(proxy):
+    # Other tests of this file run the other scenarios.
+    scenarios = ("kill-all-replicas", "rolling-restart")
     with service(proxy) as url:
-        output = drill(proxy, "all", "--yes", "--sync", "--probe", url, "--probe-timeout", "60")
-    assert output.count("the drill's keys are removed") == 6
+        output = drill(proxy, *scenarios, "--yes", "--sync", "--probe", url, "--probe-timeout", "60")
+    assert output.count("the drill's keys are removed") == len(scenarios)
 
 
 @pytest.mark.release

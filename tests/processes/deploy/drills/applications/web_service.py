@@ -35,8 +35,6 @@ class Handler(BaseHTTPRequestHandler):
     def answer(self, session):
         if IS_LIMITED and next(requests) > 60:
             return 429, ""
-        if self.path == "/about":
-            return 200, ""
         if not session:
             session = secrets.token_hex()
             call("SET", f"session:{session}", "ada")
