@@ -83,9 +83,9 @@ class Mend:
         facts |= {"sessions" if plan.has_sessions else "no sessions"}
         return facts.issuperset(self.needs)
 
-    def first_failure(self):
-        """Return the outcome of the first seed that fails without the mend."""
-        plans = filter(self.concerns, map(plan_of, itertools.count()))
+    def first_failure(self, start=0):
+        """Return the outcome of the first seed from `start` on that fails without the mend."""
+        plans = filter(self.concerns, map(plan_of, itertools.count(start)))
         with pytest.MonkeyPatch.context() as patch:
             self.take_out(patch)
             for outcome in map(run_plan, itertools.islice(plans, TRIES)):

@@ -135,6 +135,7 @@ def test_blocks_cannot_be_nested():
         server.chaos().__enter__()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("appendonly", "kinds", "is_killed", "loses"),
     [("no", None, False, False), ("no", ["kill"], True, True), ("yes", None, True, False)],
@@ -145,6 +146,7 @@ def test_a_single_node_loses_its_data_only_if_kills_are_named(appendonly, kinds,
     assert ("killed" in chaos.story, "without its data" in chaos.story, bool(missing)) == (is_killed, loses, loses)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("kind", "sign"),
     [

@@ -74,11 +74,13 @@ def test_split_copies_are_critical_and_keys_stay_text(group):
     assert r'missing on the replica (2 keys: "\x1b[2J[red]\xff\n", "")' in shown
 
 
+@pytest.mark.release
 @pytest.mark.usefixtures("method")
 def test_each_kind_of_difference_is_named(group):
     verdicts.assert_names_each_difference(group, verdicts.CASES | verdicts.FIELD_CASES | verdicts.JSON_CASES)
 
 
+@pytest.mark.release
 def test_only_keys_whose_digests_differ_are_read(group, monkeypatch):
     monkeypatch.setattr(pair, "_DIGESTED_BYTES", 100_000)
     primary, replica = pair_of(group)
@@ -91,6 +93,7 @@ def test_only_keys_whose_digests_differ_are_read(group, monkeypatch):
     assert calls(primary, "scandigests") > 10
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("place", [0, 1], ids=["primary", "replica"])
 def test_if_one_node_lacks_digests_all_keys_are_read(group, place):
     primary, replica = pair_of(group)
@@ -113,6 +116,7 @@ def test_a_replica_with_far_more_keys_is_compared_in_small_steps(group, monkeypa
     assert calls(replica, "scandigests") > 5
 
 
+@pytest.mark.release
 @pytest.mark.usefixtures("no_observation")
 @pytest.mark.parametrize("sync", [False, True])
 def test_under_load_only_true_differences_are_named(sync):
@@ -125,6 +129,7 @@ def test_under_load_only_true_differences_are_named(sync):
         assert (found.differences, found.skipped, found.rules) == (wanted, {}, set() if sync else {"copies-differ"})
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("is_refused", [False, True])
 def test_without_pauses_a_hot_key_is_not_compared(group, is_refused):
     primary, replica = pair_of(group)
@@ -152,6 +157,7 @@ def test_numbers_of_keys_tell_split_copies_under_load(group):
         assert Verdict(entry(group)).rules == {"copies-differ"}
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("permission", ["-scan", "-getrange", "-hscan", "-function", "resetkeys ~other"])
 def test_what_the_user_may_not_read_is_not_compared(group, permission):
     primary, replica = pair_of(group)
@@ -163,6 +169,7 @@ def test_what_the_user_may_not_read_is_not_compared(group, permission):
     assert "NOPERM" in found.text
 
 
+@pytest.mark.release
 @pytest.mark.usefixtures("method")
 def test_a_failover_during_the_comparison_is_no_difference(group, monkeypatch):
     monkeypatch.setattr(pair, "_DIGESTED_BYTES", 20_000)
@@ -179,6 +186,7 @@ def test_a_failover_during_the_comparison_is_no_difference(group, monkeypatch):
     assert "copies-differ" not in found.rules
 
 
+@pytest.mark.release
 @pytest.mark.usefixtures("method")
 def test_the_comparison_stops_at_its_limit_and_says_so(group, monkeypatch):
     monkeypatch.setattr(walk, "REPORTED_KEYS_MAX", 20)
@@ -220,6 +228,7 @@ def outpace(group, monkeypatch):
     return check
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("command", "exchanges_max"), [("SCAN", 5), ("SCANDIGESTS", 60)])
 def test_growth_of_a_database_ends_only_its_own_comparison(group, outpace, command, exchanges_max):
     primary, replica = pair_of(group)
@@ -238,6 +247,7 @@ def test_growth_of_a_set_ends_its_scan(group, outpace):
     assert "grows faster" in found.text
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("trims", [[], [("LTRIM", "key", 0, 9999)]], ids=["endless", "capped"])
 def test_growth_of_a_list_ends_each_reading_after_two_steps(group, outpace, trims):
     pair_of(group)[0].call("RPUSH", "key", *range(10_000))
@@ -246,6 +256,7 @@ def test_growth_of_a_list_ends_each_reading_after_two_steps(group, outpace, trim
     assert (list(found.skipped), found.rules) == ([(0, "key")], {"not-compared"})
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("element", ["old", "other"])
 def test_growth_of_a_list_hides_none_of_its_old_elements(group, outpace, element):
     primary, replica = pair_of(group)
@@ -271,6 +282,7 @@ def test_growth_of_a_short_stream_does_not_leave_its_steps_short(group, outpace)
     assert calls(primary, "xrange") < 100
 
 
+@pytest.mark.release
 def test_moving_slots_are_no_difference():
     with LocalCluster(server="simulated") as cluster:
         for tag in "abc":
@@ -292,6 +304,7 @@ def test_moving_slots_are_no_difference():
         assert (found.rules, list(found.skipped)) == ({"open-slots", "not-compared"}, [(0, "{a}:1")])
 
 
+@pytest.mark.release
 def test_keys_that_arrive_with_an_atomic_move_are_no_split():
     with LocalCluster(server="simulated") as cluster:
         source, target = (server_of(cluster, cluster.primary_of(tag)) for tag in "ab")

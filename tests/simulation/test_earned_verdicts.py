@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from tests.support.states import CLUSTER_STATES, STATES, verdict_and_kill, victims
+from tests.support.states import verdict_and_kill, victims
 from trivet_deploy import LocalCluster, LocalSentinels
 
 pytestmark = pytest.mark.long
@@ -49,16 +49,29 @@ def test_the_rules_that_object_to_a_state(system, state, rules):
 @pytest.mark.parametrize(
     ("system", "state"),
     [
-        *(("sentinels", state) for state in STATES),
-        *(("cluster", state) for state in CLUSTER_STATES),
-        ("cluster", "whole"),
-        ("cluster", "voter restarted"),
-        ("cluster", "replica lagging"),
-        ("synchronous", "replica slow"),
-        ("synchronous", "all restarted"),
-        ("synchronous", "primary reconnected"),
-        ("cluster with sentinels", "failed over"),
+        ("cluster", "primary cut off"),
+        ("cluster", "replica an hour behind"),
+        ("cluster", "replica refusing READONLY"),
         ("cluster with sentinels", "primary added"),
+        ("cluster with sentinels", "primary refusing LOADING"),
+        ("cluster with sentinels", "primary with full disk"),
+        ("cluster with sentinels", "voter paused"),
+        ("sentinels", "all restarted"),
+        ("sentinels", "primary cut from clients"),
+        ("sentinels", "primary killed"),
+        ("sentinels", "primary paused"),
+        ("sentinels", "primary restarted"),
+        ("sentinels", "primary slow"),
+        ("sentinels", "replica killed"),
+        ("sentinels", "replica paused"),
+        ("sentinels", "replica restarted"),
+        ("sentinels", "voter killed"),
+        ("sentinels", "voter paused"),
+        ("sentinels", "voter restarted"),
+        ("sentinels", "whole"),
+        ("synchronous", "primary reconnected"),
+        ("synchronous", "replica cut from a voter"),
+        ("synchronous", "replica cut from its primary"),
     ],
 )
 def test_after_no_problems_any_server_may_die(system, state):

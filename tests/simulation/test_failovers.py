@@ -162,6 +162,7 @@ def run_outages(system):
         witness.settle(may_lose=lambda write: True)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("seed", range(scaled(3)))
 def test_after_any_order_of_kills_and_returns_the_latest_data_is_served(simulate, seed):
     shape = WATCHED_CLUSTER if seed % 5 == 4 else GROUP

@@ -86,6 +86,7 @@ def test_a_primary_fails_while_its_new_replica_loads_the_snapshot(simulate):
     assert check(load, primary) == {Reason.LAG}
 
 
+@pytest.mark.release
 def test_a_primary_that_waits_for_its_disk_serves_nothing(simulate):
     """`Machine.is_running` is false meanwhile, as in a pause, so its slots are not served twice."""
     system = simulate(attrs.evolve(VOTING, appendfsync="always"))
@@ -96,6 +97,7 @@ def test_a_primary_that_waits_for_its_disk_serves_nothing(simulate):
     check(load)
 
 
+@pytest.mark.release
 def test_a_shard_need_not_go_on_with_a_replica_whose_data_have_expired_before_its_election(simulate):
     """`Conditions.can_lead()` counts the time since the primary's failure, as the cluster's vote does."""
     system = simulate(VOTING)
@@ -289,6 +291,7 @@ def test_a_replica_that_is_cut_off_together_with_its_primary_need_not_lead(simul
     assert not load.conditions.can_lead(replica)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("awaited", ["To accept the loss", "+sdown master", ""])
 def test_any_sentinel_failover_accepts_the_loss_once_the_primary_is_down(simulate, awaited):
     """`System.note_request()` takes the command for a forced failover only then."""
@@ -306,6 +309,7 @@ def test_any_sentinel_failover_accepts_the_loss_once_the_primary_is_down(simulat
     assert (replica in system.forced_ms) == bool(awaited)
 
 
+@pytest.mark.release
 def test_a_primary_restarts_after_a_handover_while_the_sentinels_are_in_tilt_mode(simulate):
     """They still name it and decide nothing, so `Conditions` does not let it settle."""
     system = simulate(Deployment(mode="async"))
@@ -450,6 +454,7 @@ def test_a_primary_that_has_lost_all_writes_and_has_handed_over_is_no_copy(simul
     assert load.conditions.has_copy(primary)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("is_stalled", [False, True])
 def test_a_forced_failover_counts_from_when_a_stalled_node_can_read_the_command(simulate, is_stalled):
     """`Losses` moves the time of the command along with the stall, and no further."""
@@ -515,6 +520,7 @@ def test_a_receipt_that_shows_a_value_waits_for_the_disk_when_its_write_gets_the
     stage.check()
 
 
+@pytest.mark.release
 def test_the_stream_to_a_returned_replica_waits_for_the_disk_when_an_earlier_write_gets_the_reply(simulate):
     """`Link._check_stream()` passes over a replica that has connected since the write: it cannot take over."""
     stage = Stage(simulate(Deployment(replicas=2, appendfsync="always")))
@@ -544,6 +550,7 @@ def test_the_stream_to_a_returned_replica_waits_for_the_disk_when_an_earlier_wri
     stage.check()
 
 
+@pytest.mark.release
 def test_the_stream_after_a_snapshot_waits_for_the_disk_when_an_earlier_write_gets_the_reply(simulate):
     """The replica has acknowledged its snapshot, but its stream has begun only while the reply waited."""
     stage = Stage(simulate(Deployment(replicas=2, appendfsync="always")))

@@ -75,6 +75,7 @@ def test_form_promotes_if_the_vote_has_no_majority(simulate):
     assert_whole(system)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("mode", ["async", "sync"])
 def test_a_restarted_replica_takes_over_from_a_primary_that_has_returned_empty(simulate, mode):
     system, tools, _ = start(simulate, Deployment(shards=2, mode=mode))
@@ -105,6 +106,7 @@ def test_an_old_copy_waits_for_a_primary_that_has_only_lost_its_address(simulate
     assert promotions == []
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("absence", ["kill", "pause"])
 def test_form_names_the_better_replica_that_is_down(simulate, absence):
     system, tools, promotions = start(simulate, Deployment(shards=2, replicas=2, mode="async", sentinels=0))
@@ -150,6 +152,7 @@ def test_form_does_not_promote_a_replica_without_a_complete_copy(simulate):
     assert promotions == []
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("sentinels", [3, 0])
 @pytest.mark.parametrize("remedy", ["form", "the named command"])
 def test_a_replaced_primary_has_an_old_copy_if_its_successor_has_returned_empty(simulate, sentinels, remedy):
@@ -176,6 +179,7 @@ def test_a_replaced_primary_has_an_old_copy_if_its_successor_has_returned_empty(
     assert [system.call(node, "DBSIZE") for node in (former, successor)] == [1, 1]
 
 
+@pytest.mark.release
 def test_an_emptied_node_with_old_keys_rejoins_if_the_operator_follows_the_advice(simulate):
     system, _, _ = start(simulate, Deployment(shards=2, appendfsync="always"))
     node = system.nodes[0]

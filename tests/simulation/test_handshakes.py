@@ -44,6 +44,7 @@ def _fail_over_without(system, absent):
     absent.start()
 
 
+@pytest.mark.release
 def test_a_replica_that_no_sentinel_knows_learns_the_new_primary_from_the_former_one(simulate):
     system = simulate(Deployment(replicas=2))
     _fail_over_without(system, system.nodes[2])

@@ -50,6 +50,7 @@ def test_the_first_search_after_a_restart_waits_for_the_whole_index(simulate):
     assert system.call(node, *BY_ALIAS) == [MANY]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("mode", ["sync", "async"])
 def test_a_successor_and_the_returned_primary_find_all_documents(simulate, mode):
     system = simulate(Deployment(mode=mode))
@@ -70,6 +71,7 @@ def test_a_successor_and_the_returned_primary_find_all_documents(simulate, mode)
     assert system.call(primary, *BY_ALIAS) == [20]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("line", [COUNT, "FT._LIST", "FT.CREATE new SCHEMA a TAG"])
 def test_replies_wait_for_the_members(simulate, line):
     system = simulate(Deployment())

@@ -52,6 +52,7 @@ def test_the_work_of_sentinels_grows_only_with_the_nodes(steps):
         assert system.fail_over(system.shards()[:2]) < system.shape.down_after_ms / 1000 + 1
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("groups", "delay_ms", "elections_max"), [(5, 200, 2), pytest.param(40, 70, 1, marks=pytest.mark.release)]
 )
@@ -66,6 +67,7 @@ def test_slow_sentinels_take_turns_instead_of_splitting_their_votes(groups, dela
             assert max(each.state.current_epoch for each in system.sentinels) - epoch <= elections_max
 
 
+@pytest.mark.release
 def test_a_node_that_ends_saves_the_changes_that_wait():
     with contextlib.closing(LargeSystem(NODES, math.inf)) as system:
         system.form_cluster()
@@ -80,6 +82,7 @@ def test_a_node_that_ends_saves_the_changes_that_wait():
         assert "renamed" in file_of(node, "nodes.conf")
 
 
+@pytest.mark.release
 def test_a_size_is_measured_whole_or_in_two_parts(monkeypatch):
     (whole,) = measure_simulated(6, math.inf)
     monkeypatch.setattr(simulated, "WHOLE_NODES_MAX", 0)

@@ -38,6 +38,7 @@ def finish(load):
     load.check()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", [Deployment(), Deployment(shards=2), VOTING], ids=str)
 def test_all_workloads_survive_a_failover(simulate, shape):
     system = simulate(shape)
@@ -180,6 +181,7 @@ def test_a_promoted_node_that_restarts_without_what_it_had_is_noticed(simulate):
         finish(load)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("mode", ["sync", "async"])
 def test_a_key_outside_its_shard_is_noticed(simulate, mode):
     system = simulate(Deployment(shards=2, mode=mode))
@@ -231,6 +233,7 @@ def test_two_votes_in_one_epoch_are_noticed(simulate):
         system.world.run(200)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("are_sentinels_paused", [True, False])
 def test_writes_on_a_replaced_primary_may_be_lost_only_if_sentinels_fail(simulate, monkeypatch, are_sentinels_paused):
     monkeypatch.setattr("trivet_sentinel.machine.nodes._must_be_fenced", lambda *_: False)

@@ -55,6 +55,7 @@ def assert_given_up(system):
     assert all(len(sentinel.state.groups) == len(system.shards) for sentinel in system.sentinels)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", SHAPES)
 def test_the_other_primaries_take_the_slots_and_ignore_nodes_that_return(simulate, shape):
     system, tools = filled(simulate, shape)
@@ -73,6 +74,7 @@ def test_the_other_primaries_take_the_slots_and_ignore_nodes_that_return(simulat
     assert all(system.call(node, "SET", "b", "stale") != b"OK" for node in lost)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", [SHAPES[0], pytest.param(Deployment(shards=3), id="sync")])
 def test_form_names_the_command_that_rebuilds_an_emptied_shard(simulate, shape):
     system, tools = filled(simulate, shape)
@@ -117,6 +119,7 @@ def test_a_shard_that_is_not_lost_is_refused(simulate):
     assert [value(system, key) for key in KEYS] == [b"old"] * 3
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", SHAPES)
 def test_another_shard_that_is_down_keeps_its_slots(simulate, shape):
     system, tools = filled(simulate, shape)
@@ -132,6 +135,7 @@ def test_another_shard_that_is_down_keeps_its_slots(simulate, shape):
     assert_given_up(system)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("step", ["BUMPEPOCH", "FORGET", "ADDSLOTSRANGE"])
 def test_an_interrupted_call_is_continued(simulate, step):
     system, tools = filled(simulate, Deployment(shards=3, mode="async", sentinels=0))
@@ -153,6 +157,7 @@ def test_an_interrupted_call_is_continued(simulate, step):
     assert_given_up(system)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", SHAPES)
 def test_keys_that_have_left_the_shard_before_its_loss_stay(simulate, shape):
     system, tools = filled(simulate, shape)
@@ -166,6 +171,7 @@ def test_keys_that_have_left_the_shard_before_its_loss_stay(simulate, shape):
     system.wait_until_whole()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", SHAPES)
 def test_slots_that_were_moving_to_the_lost_shard_stay_with_their_source(simulate, shape):
     system, tools = filled(simulate, shape)
@@ -183,6 +189,7 @@ def test_slots_that_were_moving_to_the_lost_shard_stay_with_their_source(simulat
     assert_given_up(system)
 
 
+@pytest.mark.release
 def test_a_node_that_returns_keeps_its_keys_however_many_shards_have_taken_its_slots(simulate):
     system = simulate(Deployment(shards=5, mode="async", sentinels=0))
     lost = system.shards[0]

@@ -9,6 +9,7 @@ from trivet_wire.reply_reader import ErrorReply
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("returns_empty", [False, True])
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_sentinels_replace_a_primary_that_they_have_never_seen_in_that_role(simulate, replicas, returns_empty):
@@ -28,6 +29,7 @@ def test_sentinels_replace_a_primary_that_they_have_never_seen_in_that_role(simu
     assert system.call(primary, "GET", "b") == b"1"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("returns", [False, True])
 def test_a_successor_that_restarts_takes_the_slot_that_it_has_missed(simulate, returns):
     system = simulate(Deployment(shards=2, mode="async"))
@@ -104,6 +106,7 @@ def test_a_replica_that_was_stopped_knows_that_its_data_is_old(simulate):
     assert not replica.is_primary
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("is_seen", [True, False])
 def test_sentinels_do_not_return_to_a_dead_former_primary_when_a_later_one_loses_its_files(simulate, is_seen):
     """The cluster lists no node without an address, so the dead one is the shard's only primary there."""
@@ -130,6 +133,7 @@ def test_sentinels_do_not_return_to_a_dead_former_primary_when_a_later_one_loses
     assert system.call(survivor, "GET", "b") == b"1"
 
 
+@pytest.mark.release
 @pytest.mark.xfail(strict=True, reason="as in Valkey, a promotion drops the stream that CLIENT PAUSE has held back")
 def test_a_replica_that_is_promoted_during_client_pause_keeps_the_writes_that_it_has_received(simulate):
     system = simulate(Deployment(shards=2, mode="async"))
@@ -170,6 +174,7 @@ _WRITE_WITHOUT_KEYS = pytest.mark.xfail(strict=True, reason="as in Valkey, it ru
 _LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     "command",
     [

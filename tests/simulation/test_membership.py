@@ -25,6 +25,7 @@ def join(system, primary):
     return new
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("successor_restarts", [False, True])
 @pytest.mark.parametrize("mode", ["async", "sync"])
 def test_a_replica_that_was_down_while_the_successor_joined_follows_it(simulate, mode, successor_restarts):
@@ -77,6 +78,7 @@ def test_cluster_shards_lists_one_primary_as_online_during_a_failover(simulate):
     assert [online_primaries(node) for node in system.nodes] == [[primary.address]] * 4
 
 
+@pytest.mark.release
 def test_nodes_of_a_large_cluster_list_both_links_to_each_other_at_once(simulate):
     system = simulate(
         Deployment(shards=10, sentinels=0, mode="async", settings={"cluster-node-timeout": 60_000}), is_formed=False
@@ -172,6 +174,7 @@ def test_form_does_not_take_a_node_for_a_member_because_it_knows_the_cluster(sim
         assert former_id not in node.state.nodes
 
 
+@pytest.mark.release
 def test_a_replica_that_was_down_while_another_one_was_replaced_follows_the_new_node_at_its_address(simulate):
     system = simulate(Deployment(shards=1, replicas=2))
     primary, absent, emptied = system.nodes

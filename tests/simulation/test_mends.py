@@ -11,11 +11,33 @@ from trivet_deploy.internal.selftest.seeds.run import run_plan
 pytestmark = [pytest.mark.interpreted, pytest.mark.long]
 
 EMPTY_PRIMARY = MENDS["an empty primary without a cluster"]
+# A search can take minutes, so it starts at a seed that has failed before. If that one passes now, the search goes on.
+KNOWN_SEEDS = {
+    "CLIENT REPLY OFF": 548,
+    "readers on a former primary": 225,
+    "expired data": 80,
+    "a torn script": 20,
+    "WATCH on a moved slot": 38,
+    "consumer groups": 11,
+    "the stream before replies": 1,
+    "a replica in its first copy": 3408,
+    "a blocked bus port": 2073,
+    "an empty primary in a cluster": 555,
+    "an empty primary without a cluster": 321,
+    "a full disk without sentinels": 102,
+    "a replica that has missed the successor": 870,
+}
+
+
+@pytest.mark.parametrize("name", KNOWN_SEEDS)
+def test_a_seed_fails_without_the_mend_and_passes_with_it(name):
+    plan = MENDS[name].first_failure(KNOWN_SEEDS[name]).plan
+    assert run_plan(plan).failure == ""
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("name", MENDS)
-def test_a_seed_fails_without_the_mend_and_passes_with_it(name):
+@pytest.mark.parametrize("name", [name for name in MENDS if name not in KNOWN_SEEDS])
+def test_a_search_finds_a_seed_that_needs_the_mend(name):
     plan = MENDS[name].first_failure().plan
     assert run_plan(plan).failure == ""
 

@@ -64,6 +64,7 @@ def test_the_snapshot_for_a_replica_waits_for_that_of_another(monkeypatch):
     assert time_of(outcome, "the replica has replaced its data", "a3") > 1.6 * STEP_MS
 
 
+@pytest.mark.release
 def test_a_slot_move_outlasts_the_timeout_of_its_link(monkeypatch):
     outcome = play(monkeypatch, SHARDS, much_data.large_values, much_data.slow_transfers, actions.slot_move)
     assert STEP_MS < time_of(outcome, "the source permits the claim") < time_of(outcome, "the faults end")

@@ -54,6 +54,7 @@ def test_a_former_primary_takes_over_again_when_its_successor_loses_its_data(sim
     assert former.is_primary
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("has_same_history", [True, False])
 def test_a_replica_that_has_restarted_takes_over_if_its_data_continue(simulate, has_same_history):
     system, witness = with_unsynced_writes(simulate)

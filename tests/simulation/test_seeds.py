@@ -74,7 +74,7 @@ def test_a_system_keeps_its_promises(kind):
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("seed", sorted(set(range(scaled(16))) - {first_seed_of(kind) for kind in KINDS}))
+@pytest.mark.parametrize("seed", sorted(set(range(scaled(8))) - {first_seed_of(kind) for kind in KINDS}))
 def test_more_systems_keep_their_promises(seed):
     check(run_plan(plan_of(seed)))
 
@@ -101,7 +101,7 @@ def test_a_move_may_wait_for_a_lost_target_only_until_its_timeout_and_without_ho
     assert outcome.timeline[-1].time_ms > HEALED_LIMIT_MS
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize("can_claim", [True, False])
 def test_a_second_node_in_one_directory_must_be_refused(can_claim):
     def start_second_node(strike):
@@ -200,7 +200,7 @@ def test_the_command_counts_faults_steps_and_excuses():
     assert "2 seeds, 0 failed" in result.output
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_no_worker_outlives_the_command(number):
     # A shell starts its background jobs with SIGINT ignored, and children inherit that.

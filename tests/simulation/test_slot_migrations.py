@@ -18,6 +18,7 @@ def start(simulate, seed=0):
     return system, Witness(system), system.shards[0][0], system.shards[1][0]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("offset_ms", range(0, 90, 10))
 def test_two_nodes_exchange_slots(simulate, offset_ms):
     system, witness, one, two = start(simulate, offset_ms)

@@ -36,6 +36,7 @@ def test_a_replica_is_a_member_again_soon_after_its_disk_works(simulate, clock_s
     system.wait_until_whole()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_sentinels_can_direct_a_primary_whose_failover_has_lost_its_target(simulate, replicas):
     system = simulate(Deployment(mode="async", replicas=replicas))
@@ -78,6 +79,7 @@ def test_a_pause_of_writes_ends_although_the_clock_is_set_back(simulate, request
     assert system.call(primary, "SET", "k", "2") == b"OK"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shards", [0, 1])
 def test_a_member_is_promoted_although_only_the_failed_primary_knew_that_it_had_joined(simulate, shards):
     system = simulate(Deployment(shards=shards))
@@ -118,6 +120,7 @@ def test_sentinels_prefer_the_former_primary_to_a_successor_that_has_restarted_a
     assert [system.call(node, "GET", "k") for node in system.nodes] == [b"v", b"v"]
 
 
+@pytest.mark.release
 def test_a_new_replica_follows_a_successor_that_nobody_has_introduced(simulate):
     system = simulate(Deployment(shards=1))
     primary, successor = system.nodes
@@ -140,6 +143,7 @@ def test_a_new_replica_follows_a_successor_that_nobody_has_introduced(simulate):
     assert new.state.myself.primary_id == successor.state.myself.id
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     "shape",
     [
@@ -167,6 +171,7 @@ def test_a_new_replica_follows_the_successor_of_a_primary_that_it_has_never_hear
     assert new.state.myself.primary_id == successor.state.myself.id
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_replica_with_keys_stays_with_a_failed_primary_that_really_has_no_slots(simulate, restarts):
     system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
@@ -198,6 +203,7 @@ def test_a_replica_with_keys_stays_with_a_failed_primary_that_really_has_no_slot
     assert system.call(replica, "DBSIZE") == 1
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("shards", "replica_is"), [(1, "old"), (1, "restarted"), (3, "old")])
 def test_a_replica_does_not_take_a_forgotten_node_for_a_successor(simulate, shards, replica_is):
     system = simulate(Deployment(shards=shards, replicas=2, sentinels=0, mode="async"))
@@ -219,6 +225,7 @@ def test_a_replica_does_not_take_a_forgotten_node_for_a_successor(simulate, shar
     assert system.call(primary, "GET", KEY) == b"new"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("voter_restarts", [False, True])
 def test_a_primary_is_replaced_if_a_stranger_answers_at_its_address(simulate, voter_restarts):
     system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
@@ -265,6 +272,7 @@ def test_a_replaced_primary_does_not_win_its_slots_back_by_a_collision_with_anot
     assert system.call(successor, "GET", key) == b"new"
 
 
+@pytest.mark.release
 def test_a_shard_that_has_lost_power_waits_for_a_lost_member_until_the_operator_accepts_the_loss(simulate):
     system = simulate(Deployment(replicas=2, appendfsync="everysec"))
     primary, replica, lost = system.nodes

@@ -12,6 +12,7 @@ from trivet_node.cluster.nodes import NEVER
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("promotion", ["election", "takeover", "sentinels"])
 def test_the_returned_primary_keeps_its_slots_and_writes(simulate, promotion, restarts):
@@ -67,6 +68,7 @@ def test_a_returned_primary_that_holds_writes_for_the_replica_does_not_outdate_i
     assert system.call(replica, "GET", KEY) == b"unheard"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("are_votes_late", [False, True])
 def test_a_handover_to_another_replica_outdates_the_unheard_one(simulate, are_votes_late):
     system = simulate(Deployment(shards=3, replicas=2, sentinels=0, mode="async"))
@@ -154,6 +156,7 @@ def check_that_the_heir_keeps_the_slots(system, primary, heir):
     assert system.call(heir, "GET", "f") == b"acknowledged"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("sentinels", [0, 3])
 @pytest.mark.parametrize("stop", ["pause", "kill"])
 def test_a_renewed_claim_that_nobody_has_heard_loses_against_a_later_promotion(simulate, sentinels, stop):
@@ -168,6 +171,7 @@ def test_a_renewed_claim_that_nobody_has_heard_loses_against_a_later_promotion(s
     check_that_the_heir_keeps_the_slots(system, primary, heir)
 
 
+@pytest.mark.release
 def test_a_primary_keeps_its_announced_epoch_although_another_one_announces_a_greater_one(simulate):
     system = simulate(Deployment(shards=5, replicas=2, sentinels=0, mode="async"))
     (primary, away, heir), (other, other_away), *_ = system.shards

@@ -42,6 +42,7 @@ def test_a_very_slow_link_is_no_endless_wait(server):
         assert client.ping()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
 def test_other_tasks_run_while_one_reconnects_without_sleeping(server, backend, host):

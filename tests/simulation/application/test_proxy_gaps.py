@@ -47,6 +47,7 @@ def test_a_worker_gets_the_job_that_it_has_popped_while_a_replica_hangs(hangs_at
             timer.join()
 
 
+@pytest.mark.release
 def test_a_client_with_a_short_timeout_counts_once():
     with proxied() as servers, redis.Redis(**address(servers), socket_timeout=0.2) as client:
         assert client.incr("n") == 1
@@ -69,6 +70,7 @@ def test_an_async_client_with_a_short_timeout_counts_once():
         assert asyncio.run(count(servers)) == (1, 2)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("source", ["stream", "append-only file", "snapshot"])
 def test_keyspace_events_outlast_the_proxy_and_the_primary(source):
     with proxied() as servers:

@@ -38,6 +38,7 @@ def test_a_blocked_request_keeps_its_deadline_through_a_late_failover():
         assert servers.proxy_info()["total_failovers"] == "1"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("timeout_s", [0, 30])
 def test_a_blocked_worker_waits_for_the_successor_of_a_hung_primary(timeout_s):
     with (

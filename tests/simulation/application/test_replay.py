@@ -123,6 +123,7 @@ def times_of_a_thread():
     return times
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("kind", ["idle", "working"])
 def test_an_older_thread_that_takes_no_part_does_not_change_the_run(kind):
     def sleep():
@@ -159,6 +160,7 @@ def test_all_is_as_before_after_an_exception(tmp_path, monkeypatch):
     assert datetime.timedelta(0) <= datetime.datetime.now() - today < datetime.timedelta(minutes=30)
 
 
+@pytest.mark.release
 def test_frozen_time_is_refused():
     import freezegun  # noqa: PLC0415
 
@@ -214,6 +216,7 @@ def test_that_times_out(lasting):
 """
 
 
+@pytest.mark.release
 def test_pytest_keeps_the_real_time(tmp_path):
     plugins = ("-p", "pytest_asyncio.plugin", "-p", "anyio.pytest_plugin", "-p", "pytest_timeout")
     output = PytestProject(tmp_path).run(PLUGIN_TESTS, *plugins, "-n1", "--durations=0", "--durations-min=1000")

@@ -65,6 +65,7 @@ def test_a_thread_that_waits_for_the_event_loop_of_trio_takes_turns(server, unre
     assert unrepeatable == []
 
 
+@pytest.mark.release
 def test_the_test_client_of_fastapi(server, unrepeatable):
     from fastapi import FastAPI  # noqa: PLC0415
     from fastapi.testclient import TestClient  # noqa: PLC0415

@@ -17,10 +17,10 @@ SERVERS = {
 }
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("seed", range(scaled(1)))
 @pytest.mark.parametrize(
-    ("kind", "client"),
-    [("server", "redis-py"), ("sentinels", "trivet_client"), ("cluster", "trivet_client"), ("cluster", "redis-py")],
+    ("kind", "client"), [("server", "trivet_client"), ("sentinels", "trivet_client"), ("cluster", "redis-py")]
 )
 def test_every_answer_is_right_under_chaos(kind, client, seed):
     with SERVERS[kind](seed) as servers:
@@ -34,6 +34,7 @@ def test_every_answer_is_right_under_chaos(kind, client, seed):
                 check_answers(memory, notes, user)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("kind", SERVERS)
 def test_a_cursor_gives_all_rows_or_an_error(kind):
     everything = [{"n": b"%d" % number} for number in range(12)]

@@ -59,6 +59,7 @@ def test_increments_are_told_in_the_order_of_their_results(server):
     assert {line.partition(":")[0] for line in lines(chaos)} == {"count", "count-2", "count-3"}
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("seed", range(scaled(5)))
 def test_the_commands_that_ran_are_those_of_the_servers_monitor(story, seed):
     """Also those whose replies were lost, late ones, and those of a pipeline behind a fault."""
@@ -100,6 +101,7 @@ def iter_until_end(monitor):
         yield command
 
 
+@pytest.mark.release
 def test_a_kill_names_the_command_whose_reply_it_has_cost():
     def count(key):
         with Redis.from_url(server.url, **PATIENT) as client:
@@ -198,6 +200,7 @@ def test_commands_that_wait_are_told_when_they_are_served(server):
     ]
 
 
+@pytest.mark.release
 def test_the_writes_that_are_told_as_lost_are_those_that_are_missing(story):
     lost = 0
     for seed in range(max(4, scaled(2))):
@@ -308,6 +311,7 @@ def test_an_expiry_is_not_invented_after_a_flush_nor_dated_after_a_jump(server):
     assert [line for line in lines(chaos) if "expired" in line] == [lines(chaos)[-2]] == ["the key lock had expired"]
 
 
+@pytest.mark.release
 def test_a_client_that_polls_in_vain_gets_no_further_faults_until_a_write(server):
     with Redis.from_url(server.url, **PATIENT) as client, server.chaos(kinds=["lost_request"], rate=1) as chaos:
         client.set("lock", "other")

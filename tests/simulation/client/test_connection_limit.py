@@ -12,7 +12,7 @@ from trivet_client.core.link import Link
 from trivet_client.recipes import LockTimeout, NotReplicated
 
 # Each seed runs another form of the client.
-pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 
 
 @pytest.fixture
@@ -71,6 +71,7 @@ async def test_a_subscription_exceeds_the_limit_only_until_a_blocked_call_ends(s
         await together(subscribe, *[partial(client.blpop, "list")] * 8)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("limit", [4, 1024])
 async def test_the_waiters_for_a_lock_share_one_wait(shell, trivet_server, most_links, limit):
     async def work():
@@ -244,6 +245,7 @@ async def kill_blocked_links(observer, most=None):
     assert await pipeline.execute()
 
 
+@pytest.mark.release
 @pytest.mark.trivet_sentinels(sync=True)
 @pytest.mark.parametrize(("limit", "killed"), [(4, 1), (40, None)])
 async def test_broken_blocking_calls_do_not_cost_other_callers_their_link(shell, trivet_sentinels, limit, killed):

@@ -112,6 +112,7 @@ async def test_a_client_of_one_node_of_a_cluster_does_not_wait_for_bookmarks(she
         assert [each.data for each in await read_all(messages)] == [b"1"]
 
 
+@pytest.mark.release
 @pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_each_message_arrives_once_and_in_order(shell, trivet_sentinels, monkeypatch):
@@ -172,6 +173,7 @@ async def test_a_former_primary_refuses_a_message_that_the_new_primary_would_lac
         assert await client.publish("a", 1) == 0
 
 
+@pytest.mark.release
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_a_subscription_notices_that_its_primary_has_left_the_synchronous_mode(shell, trivet_sentinels):
     async with connect(shell, trivet_sentinels, retry_timeout_s=60) as client, client.subscribe("a") as messages:

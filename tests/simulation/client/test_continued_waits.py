@@ -11,6 +11,7 @@ from tests.simulation.client.applications import break_links, connect, kill_prim
 pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 
 
+@pytest.mark.release
 @pytest.mark.trivet_sentinels(sync=True)
 @pytest.mark.parametrize("line", ["BRPOP a 8", "BLMPOP 8 1 a LEFT", "XREAD COUNT 1 BLOCK 8000 STREAMS a $"])
 async def test_the_timeout_runs_on_during_a_failover(shell, trivet_sentinels, line):
@@ -75,6 +76,7 @@ async def test_each_xread_of_a_pipeline_keeps_its_own_ids(shell, trivet_server):
         assert found == [{}, {b"b": [(b"7-1", {b"f": b"new"})]}]
 
 
+@pytest.mark.release
 async def test_xread_keeps_its_ids_in_the_shard_that_gets_its_slot(shell, trivet_cluster):
     async def move_and_add():
         await anyio.sleep(1)

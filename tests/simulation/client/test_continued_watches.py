@@ -55,12 +55,14 @@ async def check_that_only_a_change_aborts(shell, servers, fault, **options):
         assert not machine_of(client).jobs
 
 
+@pytest.mark.release
 @pytest.mark.trivet_sentinels(sync=True)
 @pytest.mark.parametrize(("fault", "protocol"), [(break_links, 2), (kill_primary, 3), (fail_over, 3)])
 async def test_behind_sentinels(shell, trivet_sentinels, fault, protocol):
     await check_that_only_a_change_aborts(shell, trivet_sentinels, fault, protocol=protocol)
 
 
+@pytest.mark.release
 @pytest.mark.trivet_cluster(sync=True)
 @pytest.mark.parametrize("fault", [break_links, kill_primary, fail_over])
 async def test_in_a_cluster(shell, trivet_cluster, fault):
@@ -90,6 +92,7 @@ async def test_a_write_that_a_failover_has_lost_is_not_the_base_of_a_transaction
         await check_that_a_lost_write_ends_the_watch(client, trivet_sentinels)
 
 
+@pytest.mark.release
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_a_pooled_link_notices_that_its_primary_has_left_synchronous_replication(shell, trivet_sentinels):
     """The replica keeps its setting, so it reports `sync` after its promotion."""
@@ -116,6 +119,7 @@ async def test_an_exec_that_a_former_primary_refuses_has_certainly_not_run(shell
         await together(execute, step_down)
 
 
+@pytest.mark.release
 @pytest.mark.trivet_sentinels(sync=True)
 @pytest.mark.parametrize("has_link", [False, True])
 async def test_a_watch_does_not_begin_on_a_former_primary(shell, trivet_sentinels, has_link):
@@ -141,6 +145,7 @@ async def test_a_watch_ends_beyond_the_backlog(shell, trivet_server):
             transaction.multi().set("b", 1)
 
 
+@pytest.mark.release
 @pytest.mark.trivet_cluster(sync=True)
 async def test_a_watch_ends_when_its_slot_moves(shell, trivet_cluster):
     async def move():
@@ -204,12 +209,14 @@ async def under_chaos(shell, servers):
         assert not machine_of(client).jobs
 
 
+@pytest.mark.release
 @pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_no_fault_aborts_a_transaction_or_hides_a_change(shell, trivet_sentinels):
     await under_chaos(shell, trivet_sentinels)
 
 
+@pytest.mark.release
 @pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_cluster(sync=True)
 async def test_no_fault_of_a_cluster_aborts_a_transaction_or_hides_a_change(shell, trivet_cluster):

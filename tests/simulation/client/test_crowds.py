@@ -60,6 +60,27 @@ async def distant(cluster, client):
 
 
 FORMS = "asyncio", "sync", "trio"
+# The other kinds use asyncio.
+FORM_IN_OUTAGE = {
+    "enqueue": "sync",
+    "take_and_ack": "trio",
+    "fence": "sync",
+    "redlock": "trio",
+    "FixedWindow": "sync",
+    "SlidingWindow": "trio",
+    "cache": "sync",
+    "invalidation": "trio",
+    "counter": "sync",
+    "leaderboard": "trio",
+    "replica_read": "sync",
+    "ping": "trio",
+    "scan": "sync",
+    "script": "trio",
+    "transaction": "sync",
+    "wait": "trio",
+    "blocking_pop": "sync",
+    "subscription": "trio",
+}
 
 
 @pytest.fixture
@@ -119,8 +140,9 @@ async def test_the_cost_is_bounded(shell, trivet_cluster, monkeypatch, caplog, *
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("shell", ["asyncio"], indirect=True)
-@pytest.mark.parametrize("name", KINDS)
+@pytest.mark.parametrize(
+    ("name", "shell"), [(name, FORM_IN_OUTAGE.get(name, "asyncio")) for name in KINDS], indirect=["shell"]
+)
 async def test_each_kind_of_call_is_cheap_in_an_outage(shell, trivet_cluster, monkeypatch, caplog, name):
     await check_cost(shell, trivet_cluster, monkeypatch, caplog, name=name, situation=outage, callers=1000)
 

@@ -101,6 +101,7 @@ async def test_a_reset_in_a_long_pipeline_loses_only_what_was_sent(connected, cl
     assert {tag for tag, outcome in enumerate(outcomes) if outcome != ConnectionLost} <= set(tags)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("wait_ms", [0, 500, 5000])
 async def test_wait_does_not_block_for_refused_writes(connected, cluster, wait_ms):
     async with connected() as client, cluster.refusing("CLUSTERDOWN"):
@@ -142,6 +143,7 @@ async def test_the_wait_for_a_connection_is_part_of_the_block(connected):
         assert await together(partial(run, client, "BLPOP {b}2 5"), second) == [(5, [REPLY]), (8, [REPLY])]
 
 
+@pytest.mark.release
 async def test_a_block_without_a_timeout_ends_if_the_node_hangs(connected, cluster):
     pause = partial(cluster.pause, cluster.primary_of("b"))
     async with connected() as client:
@@ -249,6 +251,7 @@ async def test_a_batch_that_is_interrupted_at_any_line_ends_and_runs_nothing_twi
     forget_interruptions(background_errors)
 
 
+@pytest.mark.release
 @pytest.mark.shells("asyncio")
 async def test_a_batch_that_is_interrupted_while_it_gives_up_sends_nothing_again(connected, background_errors):
     async with connected() as client:

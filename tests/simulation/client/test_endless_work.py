@@ -52,18 +52,21 @@ async def check_one_victim(shell, servers, work, **options):
         assert await client.incr("a") == 2
 
 
+@pytest.mark.release
 @pytest.mark.trivet_sentinels(sync=True)
 @pytest.mark.parametrize("decode_responses", [False, True])
 async def test_an_endless_script_stops_only_one_node(shell, trivet_sentinels, decode_responses):
     await check_one_victim(shell, trivet_sentinels, script, decode_responses=decode_responses)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("sync", MODES)
 @pytest.mark.parametrize("work", [reading_script, watched_transaction])
 async def test_an_endless_read_stops_only_one_node(shell, trivet_sentinels, sync, work):
     await check_one_victim(shell, trivet_sentinels, work)
 
 
+@pytest.mark.release
 @pytest.mark.trivet_cluster(sync=True)
 async def test_it_stops_only_one_node_of_a_cluster(shell, trivet_cluster):
     await check_one_victim(shell, trivet_cluster, script)

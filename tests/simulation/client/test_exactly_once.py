@@ -71,15 +71,15 @@ async def test_in_a_cluster(shell, trivet_cluster):
     await under_chaos(shell, trivet_cluster)
 
 
+@pytest.mark.release
 @pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(sync=True)
 @pytest.mark.parametrize("application", [with_a_silent_primary, with_a_link_to_a_silent_primary])
-@pytest.mark.long
 async def test_a_silent_primary_does_not_hide_its_successor(shell, trivet_sentinels, application):
     await application(shell, trivet_sentinels)
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_an_outage_beyond_the_deadline_ends_a_call_that_blocks_for_ever(shell, trivet_sentinels):
@@ -100,7 +100,7 @@ async def test_an_outage_beyond_the_deadline_ends_a_call_that_blocks_for_ever(sh
         assert not machine_of(client).jobs
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_cluster(sync=True)
 async def test_the_receipt_stays_in_its_shard_when_the_slot_moves(shell, trivet_cluster):

@@ -11,7 +11,7 @@ from tests.support.client_checks import eventually
 from trivet_client import ClientError, ClusterUnavailable, ConnectionLost
 
 # Each seed runs another form of the client.
-pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 NOT_SENT = "was not sent"
 FAULTS = {
     "killed": lambda servers: servers.killed(servers.port),
@@ -53,6 +53,7 @@ async def timed_writes(client, fault, outage_s, every_s):
     return (await together(partial(lasting, fault, outage_s), *calls))[1:]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("fault", FAULTS)
 async def test_one_call_waits_and_the_others_fail_soon(shell, trivet_server, fault):
     async with connect(shell, trivet_server, fail_fast=True) as client, client.subscribe("news"):

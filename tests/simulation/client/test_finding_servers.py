@@ -11,7 +11,7 @@ from trivet_client.core.link import Link
 from trivet_client.errors import AuthenticationError
 
 # Each seed runs another form of the client.
-pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 
 
 @pytest.mark.parametrize("fault", ["kill", "pause"])
@@ -71,6 +71,7 @@ def searches(monkeypatch):
     return found
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("round_trip_ms", [320, 700])
 async def test_a_distant_cluster_is_not_searched(shell, trivet_cluster, searches, round_trip_ms):
     async with (

@@ -29,6 +29,7 @@ async def test_a_replaced_primary_accepts_no_job_and_no_lock(shell, trivet_senti
             assert (await shell.WorkQueue(client, "b", replicas=0).enqueue("job")).replicas == 0
 
 
+@pytest.mark.release
 async def test_a_restart_does_not_end_the_requirement(shell, trivet_sentinels):
     servers, old = trivet_sentinels, trivet_sentinels.primary
     async with shell.Client(old.host, old.port, retry_timeout_s=5) as client:

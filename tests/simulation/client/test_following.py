@@ -79,6 +79,7 @@ async def check_lag(servers, client, fault, silent_ports):
     assert max(lags_s) < LAG_MAX_S
 
 
+@pytest.mark.release
 @faults
 @pytest.mark.trivet_cluster(sync=True, down_after_ms=200)
 async def test_in_a_cluster(shell, trivet_cluster, fault, silent_ports):
@@ -86,6 +87,7 @@ async def test_in_a_cluster(shell, trivet_cluster, fault, silent_ports):
         await check_lag(trivet_cluster, client, fault, silent_ports)
 
 
+@pytest.mark.release
 @faults
 @pytest.mark.trivet_sentinels(sync=True, down_after_ms=200)
 async def test_behind_sentinels(shell, trivet_sentinels, fault, silent_ports):
@@ -93,6 +95,7 @@ async def test_behind_sentinels(shell, trivet_sentinels, fault, silent_ports):
         await check_lag(trivet_sentinels, client, fault, silent_ports)
 
 
+@pytest.mark.release
 @faults
 @pytest.mark.trivet_sentinels(sync=True, down_after_ms=200, proxy=True)
 async def test_through_the_proxy(shell, trivet_sentinels, fault, silent_ports):

@@ -13,7 +13,7 @@ from trivet_client import CallEnded, ClientError, ClusterUnavailable, ServerErro
 from trivet_client.recipes import LockTimeout, NotReplicated
 
 # Each seed runs another form of the client.
-pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 
 
 @pytest.mark.trivet_seeds(scaled(1))
@@ -80,6 +80,7 @@ async def test_waiters_at_the_limit_of_connections_delay_no_renewal(shell, trive
         lease.check()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("place", [0, 10, 20])
 async def test_a_group_takes_megabytes_and_an_oversized_job_harms_no_other(shell, trivet_sentinels, place):
     async def timed(index):

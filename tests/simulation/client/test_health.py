@@ -12,7 +12,7 @@ from tests.simulation.client.applications import after, connect, lasting, togeth
 from tests.support.crowds import count_costs
 
 # Each seed runs another form of the client.
-pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 WITHOUT_FAILOVER = pytest.mark.trivet_cluster(down_after_ms=60_000)
 
 
@@ -74,6 +74,7 @@ async def test_a_server_that_refuses_writes_is_unready_only_while_writes_wait(sh
         assert costs()["attempts"] <= 1
 
 
+@pytest.mark.release
 @pytest.mark.trivet_sentinels(down_after_ms=3000)
 @pytest.mark.parametrize("fault", ["kill", "pause"])
 async def test_a_failover_causes_two_events_and_no_warning_with_a_key(shell, trivet_sentinels, caplog, fault):

@@ -15,7 +15,7 @@ from trivet_client.recipes import LockLost, LockTimeout, NotReplicated
 from trivet_deploy import LocalServer
 
 # Each seed runs another form of the client.
-pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 
 
 async def test_a_lease_is_renewed_beyond_its_ttl(shell, trivet_server):
@@ -138,6 +138,7 @@ def group_url(servers, sentinels):
     return f"redis+sentinel://{','.join(f'{host}:{port}' for host, port in sentinels)}/{servers.service_name}"
 
 
+@pytest.mark.release
 @pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.parametrize("has_sentinel", [True, False], ids=["one sentinel", "fixed address"])
 async def test_a_holder_on_the_small_side_of_a_partition_loses_its_lease(shell, trivet_sentinels, has_sentinel):

@@ -34,6 +34,7 @@ async def test_no_write_is_refused_behind_sentinels(shell, trivet_sentinels):
     await count_through_a_kill(shell, trivet_sentinels, trivet_sentinels.primary)
 
 
+@pytest.mark.release
 @pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_cluster(replicas=2, sync=True, settings=SETTINGS)
 async def test_no_write_is_refused_in_a_cluster(shell, trivet_cluster):

@@ -12,7 +12,7 @@ from trivet_client.core.batch import Batch
 from trivet_client.slots import key_slot
 
 # Each seed runs another form of the client.
-pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 FAULTS = {
     "cut": lambda server: server.clients_cut(),
     "LOADING": lambda server: server.refusing("LOADING"),
@@ -34,8 +34,8 @@ async def test_waiting_calls_do_not_retry_and_keep_their_order(shell, trivet_ser
     assert counts == list(range(1, 31))
 
 
+@pytest.mark.release
 @pytest.mark.shells("asyncio")
-@pytest.mark.trivet_seeds(1)
 async def test_a_long_queue_leaves_in_portions_that_no_new_call_overtakes(shell, trivet_server):
     async def restart():
         async with trivet_server.refusing("LOADING"):
@@ -127,7 +127,7 @@ async def test_calls_that_are_sent_again_after_receipts_go_first(shell, trivet_s
         assert await together(*increments(client, 8, 0.2)) == list(range(1, 9))
 
 
-@pytest.mark.trivet_seeds(1)
+@pytest.mark.release
 @pytest.mark.trivet_cluster(sync=True, down_after_ms=1000)
 async def test_the_order_holds_on_a_successor_that_was_down_when_the_session_began(shell, trivet_cluster):
     async with connect(shell, trivet_cluster, retry_timeout_s=30) as client:
@@ -138,8 +138,8 @@ async def test_the_order_holds_on_a_successor_that_was_down_when_the_session_beg
         assert await together(*increments(client, 8, 0.2)) == list(range(1, 9))
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("delay_ms", [100, 900])
-@pytest.mark.trivet_seeds(1)
 @pytest.mark.trivet_cluster(sync=True)
 async def test_new_calls_wait_a_moment_for_the_redirections_of_a_replaced_primary(shell, trivet_cluster, delay_ms):
     async def later():

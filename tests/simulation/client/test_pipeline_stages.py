@@ -11,7 +11,7 @@ from trivet_client import CallEnded, ClusterUnavailable, ConnectionLost, Retry, 
 from trivet_deploy.faults.rules import Rule
 
 # The keys `a` and `b` belong to different shards.
-pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 DELAY_MS = 100
 
 

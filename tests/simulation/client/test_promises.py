@@ -13,6 +13,7 @@ async def test_with_one_server(shell, trivet_server):
     await Run(shell, trivet_server).run()
 
 
+@pytest.mark.release
 @pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_behind_sentinels(shell, trivet_sentinels):

@@ -20,6 +20,7 @@ from trivet_deploy import LocalCluster, LocalServer
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.release
 @pytest.mark.trivet_seeds(1)
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_all_with_sync_behind_sentinels(shell, trivet_sentinels):
@@ -32,12 +33,14 @@ async def test_all_with_sync_in_a_cluster(shell, trivet_cluster):
     await under_chaos(shell, trivet_cluster, ALL, is_exact=True)
 
 
+@pytest.mark.release
 @pytest.mark.trivet_seeds(1)
 async def test_all_without_sync_and_without_failovers(shell, trivet_cluster):
     kinds = ["lost_reply", "lost_request", "delay", "slot_move"]
     await under_chaos(shell, trivet_cluster, ALL, is_exact=True, kinds=kinds)
 
 
+@pytest.mark.release
 @pytest.mark.trivet_seeds(1)
 @pytest.mark.parametrize("replicas", [None, 1, 0])
 async def test_without_sync_in_a_cluster(shell, trivet_cluster, replicas):
@@ -45,6 +48,7 @@ async def test_without_sync_in_a_cluster(shell, trivet_cluster, replicas):
     await under_chaos(shell, trivet_cluster, guarantees, replicas=replicas, is_exact=False)
 
 
+@pytest.mark.release
 @pytest.mark.trivet_seeds(1)
 @pytest.mark.parametrize("replicas", [None, 0])
 async def test_without_sync_behind_sentinels(shell, trivet_sentinels, replicas):
@@ -59,6 +63,7 @@ def three_servers(trivet_seed):
         yield one, two, three
 
 
+@pytest.mark.release
 @pytest.mark.trivet_seeds(scaled(1))
 async def test_redlock_has_one_valid_lease(shell, three_servers):
     async with AsyncExitStack() as stack:

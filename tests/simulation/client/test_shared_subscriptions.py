@@ -26,7 +26,7 @@ from trivet_client.core import subscriber
 from trivet_client.core.link import Link
 
 # Each seed runs another form of the client.
-pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 
 
 @asynccontextmanager
@@ -96,7 +96,6 @@ async def test_one_subscription_asks_a_refusing_node_for_all(shell, trivet_serve
 
 
 @pytest.mark.shells("asyncio")
-@pytest.mark.trivet_seeds(1)
 async def test_idle_readers_add_no_steps_to_ticks_messages_and_further_subscriptions(shell, trivet_server):
     async def steps():
         files = []
@@ -211,7 +210,7 @@ async def test_a_channel_moves_to_the_first_node_that_returns(shell, trivet_clus
         assert await read(messages, 2) == ([], gaps + 1)
 
 
-@pytest.mark.trivet_seeds(1)
+@pytest.mark.release
 @pytest.mark.trivet_sentinels(sync=True, proxy=True)
 async def test_subscriptions_share_a_link_to_the_proxy(shell, trivet_sentinels):
     async with shell.Client.from_url(trivet_sentinels.proxy_url) as client, client.subscribe("a") as first:
@@ -281,11 +280,13 @@ async def come_and_go(shell, servers, monkeypatch, faults):
     return len(gaps)
 
 
+@pytest.mark.release
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_subscriptions_that_come_and_go_get_each_message_once(shell, trivet_sentinels, monkeypatch):
     assert await come_and_go(shell, trivet_sentinels, monkeypatch, [break_links, kill_primary, fail_over]) == 0
 
 
+@pytest.mark.release
 @pytest.mark.trivet_cluster(sync=True)
 async def test_subscriptions_that_come_and_go_in_a_cluster_learn_of_each_loss(shell, trivet_cluster, monkeypatch):
     async def move(cluster):

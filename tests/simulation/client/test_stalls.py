@@ -33,6 +33,7 @@ async def stall_later(client, delay_s, stall_s):
     stall(client, stall_s)
 
 
+@pytest.mark.release
 @pytest.mark.shells("asyncio")
 @pytest.mark.trivet_seeds(1)
 async def test_a_long_queue_drains_beside_a_busy_task(shell, trivet_server):

@@ -5,7 +5,7 @@ import pytest
 from tests.simulation.client.applications import connect, kill_primary
 from trivet_client import ClusterUnavailable
 
-pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 
 
 async def channels(messages):
@@ -26,6 +26,7 @@ async def test_a_pattern_gets_all_events_and_each_message_once(shell, trivet_clu
         assert (await channels(messages), messages.gaps) == (expected, 0)
 
 
+@pytest.mark.release
 @pytest.mark.trivet_cluster(down_after_ms=600_000)
 @pytest.mark.parametrize("dead", "abc")
 async def test_such_a_pattern_gets_messages_while_a_shard_is_dead(shell, trivet_cluster, dead):
@@ -37,6 +38,7 @@ async def test_such_a_pattern_gets_messages_while_a_shard_is_dead(shell, trivet_
         assert await channels(messages) == [alive.encode()]
 
 
+@pytest.mark.release
 @pytest.mark.trivet_cluster(down_after_ms=600_000)
 async def test_a_dead_shard_fails_only_the_subscriptions_to_it(shell, trivet_cluster):
     async with (

@@ -65,6 +65,7 @@ async def test_a_search_gets_the_timeout_error_of_the_server(shell, trivet_serve
     assert (await during_build(shell, trivet_server, 12, search)).startswith("Timeout limit was reached")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("timeout_ms", [40_000, 0])
 async def test_a_search_waits_for_its_own_timeout(shell, trivet_server, timeout_ms):
     assert (await during_build(shell, trivet_server, 32, partial(search, timeout=timeout_ms))).total == 1
@@ -103,7 +104,7 @@ async def begun_cursor(client, cluster, maxmemory):
     return rows, next(key for key in "abc" if cluster.primary_of(key).port != rows._node.port)
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.trivet_cluster(down_after_ms=4000)
 @pytest.mark.parametrize("maxmemory", [0, 8000], ids=["rows", "keys"])
 async def test_a_cursor_gives_all_rows_while_another_shard_fails_over(shell, trivet_cluster, maxmemory):
@@ -113,7 +114,7 @@ async def test_a_cursor_gives_all_rows_while_another_shard_fails_over(shell, tri
         assert [int(row["n"]) async for row in rows] == list(range(1, 30))
 
 
-@pytest.mark.long
+@pytest.mark.release
 async def test_a_cursor_without_its_rows_gives_up_on_a_shard_that_stays_down(shell, trivet_cluster):
     async with connect(shell, trivet_cluster, retry_timeout_s=1) as client:
         rows, key = await begun_cursor(client, trivet_cluster, 8000)
@@ -123,6 +124,7 @@ async def test_a_cursor_without_its_rows_gives_up_on_a_shard_that_stays_down(she
             _ = [row async for row in rows]
 
 
+@pytest.mark.release
 async def test_deleting_the_documents_waits_without_a_limit(shell, trivet_server):
     assert await during_build(shell, trivet_server, 32, drop) is True
 

@@ -39,6 +39,7 @@ def named_files(system, node):
     return [node.storage.files()[name] for name in system.info(node).get("replaced_files", "").split()]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", [SNAPSHOTS, BOTH_FILES], ids=["snapshots", "both files"])
 @pytest.mark.parametrize("place", ["primary", "replaced primary", "replica", "nowhere"])
 def test_a_backup_is_kept_and_named(simulate, shape, place):
@@ -60,6 +61,7 @@ def test_a_backup_is_kept_and_named(simulate, shape, place):
         assert [VALUE in data for data in named_files(system, node)] == [True] * (node is holder)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("last", ["", "SAVE", "BGSAVE", "restart"])
 @pytest.mark.parametrize("is_replaced", [True, False])
 def test_a_backup_is_kept_after_a_crash_without_an_append_only_file(simulate, last, is_replaced):

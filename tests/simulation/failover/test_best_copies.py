@@ -47,6 +47,7 @@ def expect_wait(system, primary, replica):
     assert sizes(system, [primary, replica]) == [2 * KEYS] * 2
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("shape", "pause_ms"), [(ALONE, 40_000), (WATCHED, 40_000), (VOTING, 40_000), (ALONE, 4000)], ids=str
 )
@@ -60,6 +61,7 @@ def test_a_replica_that_was_paused_waits_for_the_primary(simulate, shape, pause_
     expect_wait(system, primary, replica)
 
 
+@pytest.mark.release
 @each(ALONE, WATCHED)
 def test_a_paused_replica_that_finds_all_writes_in_its_socket_is_promoted(simulate, shape):
     system = simulate(with_defaults(shape))
@@ -73,6 +75,7 @@ def test_a_paused_replica_that_finds_all_writes_in_its_socket_is_promoted(simula
     assert system.call(replica, "DBSIZE") == KEYS
 
 
+@pytest.mark.release
 @each(ALONE, WATCHED)
 @pytest.mark.parametrize("sentinels", ["run", "restart", "one is away"])
 def test_a_replica_whose_link_was_silent_waits_for_the_primary(simulate, shape, sentinels):
@@ -89,6 +92,7 @@ def test_a_replica_whose_link_was_silent_waits_for_the_primary(simulate, shape, 
     expect_wait(system, primary, replica)
 
 
+@pytest.mark.release
 def test_a_cluster_tells_returning_sentinels_what_a_replica_lacks(simulate):
     system = simulate(with_defaults(WATCHED))
     primary, replica = system.shards[0]
@@ -108,6 +112,7 @@ def test_a_replica_that_lags_for_a_moment_is_promoted_at_once(simulate, shape):
     system.expect(lambda: replica.is_primary, "the failover", 2200)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("shape", "away_ms"), [(ALONE, 3000), (WATCHED, 28_000)], ids=["alone", "cluster"])
 @pytest.mark.parametrize("way", ["kill", "lose_power"])
 def test_sentinels_that_have_failed_with_the_primary_promote_its_replica(simulate, shape, away_ms, way):
@@ -123,6 +128,7 @@ def test_sentinels_that_have_failed_with_the_primary_promote_its_replica(simulat
     assert system.call(replica, "DBSIZE") == KEYS
 
 
+@pytest.mark.release
 def test_returning_sentinels_wait_if_the_only_witness_has_lost_its_link_long_ago(simulate):
     system = simulate(with_defaults(ALONE))
     primary, replica = system.nodes
@@ -160,6 +166,7 @@ def test_returning_sentinels_pass_over_a_preferred_replica_with_less_data(simula
     assert system.call(other, "DBSIZE") == 2 * KEYS
 
 
+@pytest.mark.release
 @each(ALONE, WATCHED)
 def test_a_replica_that_loads_a_whole_snapshot_is_awaited_and_promoted(simulate, shape):
     system = simulate(attrs.evolve(shape, settings={"repl-backlog-size": 16384}))
@@ -200,6 +207,7 @@ def restart_with_first_files(*sentinels):
     start(*sentinels)
 
 
+@pytest.mark.release
 @each(ALONE, attrs.evolve(ALONE, replicas=2))
 @pytest.mark.parametrize("then", ["nothing", "the primary fails", "the first node fails"])
 def test_sentinels_with_their_first_files_find_the_primary(simulate, shape, then):
@@ -220,6 +228,7 @@ def test_sentinels_with_their_first_files_find_the_primary(simulate, shape, then
     assert set(sizes(system, system.nodes)) == {2 * KEYS}
 
 
+@pytest.mark.release
 def test_sentinels_with_their_first_files_ask_the_cluster(simulate):
     system = simulate(WATCHED)
     first, successor = system.shards[0]
@@ -233,6 +242,7 @@ def test_sentinels_with_their_first_files_ask_the_cluster(simulate):
     assert (sizes(system, [first, successor]), successor.is_primary) == ([2 * KEYS] * 2, True)
 
 
+@pytest.mark.release
 def test_sentinels_with_their_first_files_wait_for_a_primary_that_they_have_never_seen(simulate):
     system = simulate(ALONE)
     first, successor = fail_over(system)
@@ -248,6 +258,7 @@ def test_sentinels_with_their_first_files_wait_for_a_primary_that_they_have_neve
     expect_wait(system, successor, first)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("gap_ms", [0, WAIT_MS])
 def test_first_files_that_list_all_nodes_need_no_help_from_the_first_node(simulate, gap_ms):
     system = simulate(attrs.evolve(ALONE, sentinel_lines=(f"sentinel known-replica {GROUP} 127.1.0.2 6379",)))

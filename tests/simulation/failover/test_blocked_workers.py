@@ -35,6 +35,7 @@ def pause(system, primary, replica):
     primary.resume()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("replace", [hand_over, stop, pause])
 @pytest.mark.parametrize(("mode", "sentinels"), [("async", 0), ("async", 3), ("sync", 3)])
 def test_a_cluster_redirects_workers_and_keeps_their_connections(simulate, replace, mode, sentinels):

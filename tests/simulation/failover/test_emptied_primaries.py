@@ -83,6 +83,7 @@ def test_a_replica_goes_on_waiting_after_a_restart_of_the_primary_unless_that_ha
     assert "waiting_replica" not in system.info(primary)
 
 
+@pytest.mark.release
 def test_sentinels_do_not_promote_a_replica_that_waits_with_other_data(simulate):
     system = simulate(ALONE)
     primary, replica = system.nodes

@@ -20,6 +20,7 @@ def test_it_is_demoted_while_its_own_failover_waits(simulate):
     system.expect(lambda: old.server.role.is_replica, "the demotion", 5000)
 
 
+@pytest.mark.release
 def test_its_data_do_not_spread_through_a_successor_that_has_lost_its_disk(simulate):
     system = simulate(Deployment(replicas=2, mode="async"))
     system.world.run(500)
@@ -38,6 +39,7 @@ def test_its_data_do_not_spread_through_a_successor_that_has_lost_its_disk(simul
     assert [system.call(node, "GET", KEY) for node in (old, new, other)] == [b"value"] * 3
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_an_emptied_successor_takes_its_data_until_a_replica_brings_newer_ones(simulate, replicas):
     system = simulate(Deployment(replicas=replicas, mode="async"))

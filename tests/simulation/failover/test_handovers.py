@@ -72,6 +72,7 @@ def test_a_primary_hands_over_at_sigterm(simulate, shape):
     assert len(logged_at(old, "A replica has taken over")) == 1
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", [WATCHED_CLUSTER, GROUP_OF_THREE], ids=str)
 def test_sentinel_failover_loses_no_write(simulate, shape):
     system = simulate(shape)
@@ -91,6 +92,7 @@ def test_a_coordinated_failover_loses_no_write(simulate, shards, mode):
         system.world.run(2000)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("shards", "mode", "cut_off"),
     [(0, "async", "primary"), (0, "sync", "sentinel"), (2, "async", "sentinel"), (2, "sync", "primary")],
@@ -171,6 +173,7 @@ def test_sentinel_failover_replaces_a_primary_that_cannot_hand_over(simulate, ob
     assert new.is_primary
 
 
+@pytest.mark.release
 def test_a_replica_with_priority_0_does_not_take_over(simulate):
     system = simulate(CLUSTER)
     unwanted, wanted = sorted(system.nodes[1:], key=lambda node: node.state.myself.id)
@@ -259,6 +262,7 @@ def test_a_forced_failover_can_be_aborted(lagging):
     check_replica_goes_on(*lagging)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("delay_ms", range(0, 80, 10))
 def test_failover_ends_if_synchronous_replication_begins_meanwhile(simulate, delay_ms):
     system = simulate(Deployment(mode="async"))
@@ -278,6 +282,7 @@ def test_failover_ends_if_synchronous_replication_begins_meanwhile(simulate, del
     assert {system.call(node, "GET", KEY) for node in system.nodes} == {b"kept"}
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("shards", "down_after_ms", "delay_ms"), [(0, 1000, 150), (0, 1000, 400), (2, 2000, 400)])
 def test_a_distant_member_has_the_time_to_take_over(simulate, shards, down_after_ms, delay_ms):
     lines = (f"sentinel down-after-milliseconds {GROUP} {down_after_ms}",)
@@ -290,6 +295,7 @@ def test_a_distant_member_has_the_time_to_take_over(simulate, shards, down_after
     assert logged_at(old, "aborted") == []
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("delay_ms", [0, 150, 400])
 def test_the_successor_serves_before_the_former_primary_refuses_a_write(simulate, delay_ms):
     system = simulate(Deployment())
@@ -307,6 +313,7 @@ def test_the_successor_serves_before_the_former_primary_refuses_a_write(simulate
     assert new.is_primary
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("death", "limit_ms", "reason"),
     [("kill", 1000, "Failover manually aborted"), ("lose_power", 3500, "The sentinels have not recorded the target")],
@@ -325,6 +332,7 @@ def test_the_primary_serves_again_if_the_invited_member_dies(simulate, death, li
     assert not writer.has_ended
 
 
+@pytest.mark.release
 def test_the_primary_serves_again_if_the_invited_member_reaches_no_sentinel(simulate):
     system = simulate(Deployment())
     primary, replica = system.nodes
@@ -349,6 +357,7 @@ def test_the_kit_raises_if_the_primary_is_replaced_without_a_handover():
             group.failover()
 
 
+@pytest.mark.release
 def test_no_handover_follows_the_error_of_the_kit():
     with LocalSentinels(server="simulated") as group:
         old = group.primary

@@ -50,6 +50,7 @@ def test_a_replica_that_was_cut_off_from_an_idle_primary_takes_over(simulate, sh
     expect_failover(system, primary, replica)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("shape", "absence", "away_ms"),
     [
@@ -79,6 +80,7 @@ def test_a_replica_takes_over_where_it_would_in_redis(simulate, shape, absence, 
         expect_failover(system, primary, replica)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("absence", ABSENCES)
 def test_a_lowered_validity_factor_also_limits_the_absence_from_an_idle_primary(simulate, absence):
     shape = attrs.evolve(VOTING, settings={"cluster-replica-validity-factor": 2})
@@ -93,6 +95,7 @@ def test_a_lowered_validity_factor_also_limits_the_absence_from_an_idle_primary(
     expect_failover(system, primary, replica)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("shape", "absence"),
     [
@@ -117,6 +120,7 @@ def test_one_write_just_before_the_failure_makes_the_shard_wait(simulate, shape,
     assert sizes(system, [primary, replica]) == [KEYS + 1] * 2
 
 
+@pytest.mark.release
 @each(ALONE, VOTING)
 def test_a_witness_that_has_missed_the_last_write_does_not_prevail(simulate, shape):
     system, primary, replica = leave_alone(simulate, shape, "is killed", 4000)
@@ -128,6 +132,7 @@ def test_a_witness_that_has_missed_the_last_write_does_not_prevail(simulate, sha
     assert promoted_at(replica) == []
 
 
+@pytest.mark.release
 def test_sentinels_learn_the_last_write_when_synchronous_replication_ends(simulate):
     system = simulate(attrs.evolve(ALONE, mode="sync"))
     primary, replica = system.nodes
@@ -146,6 +151,7 @@ def test_sentinels_learn_the_last_write_when_synchronous_replication_ends(simula
     expect_failover(system, primary, replica)
 
 
+@pytest.mark.release
 def test_voters_tell_sentinels_that_have_never_seen_the_primary(simulate):
     system, primary, replica = leave_alone(simulate, WATCHED, "is cut off", 14_000)
     for server in (primary, *system.sentinels):
@@ -153,6 +159,7 @@ def test_voters_tell_sentinels_that_have_never_seen_the_primary(simulate):
     expect_failover(system, primary, replica)
 
 
+@pytest.mark.release
 @pytest.mark.interpreted
 @pytest.mark.parametrize("writes", [False, True])
 def test_counters_show_the_writes_of_a_primary_that_does_not_tell_its_last_one(simulate, monkeypatch, writes):
@@ -200,6 +207,7 @@ def test_sentinels_get_the_report_of_a_write_before_the_client_gets_its_reply(si
     assert sum(WRITE_PREFIX in piece for piece in earlier) == len(system.sentinels)
 
 
+@pytest.mark.release
 @each(ALONE, WATCHED, VOTING)
 def test_after_a_longer_absence_the_shard_waits_and_keeps_writes_that_no_witness_knows(simulate, shape):
     settings = {"repl-timeout": 5, "repl-ping-replica-period": 1, "cluster-node-timeout": 1000}
@@ -214,6 +222,7 @@ def test_after_a_longer_absence_the_shard_waits_and_keeps_writes_that_no_witness
     assert sizes(system, [primary, replica]) == [KEYS + 1] * 2
 
 
+@pytest.mark.release
 def test_sentinels_of_a_cluster_permit_the_absence_that_its_vote_would(simulate):
     shape = attrs.evolve(WATCHED, settings={"repl-timeout": 5, "repl-ping-replica-period": 1})
     system, primary, replica = leave_alone(simulate, shape, "is cut off", 28_000)
@@ -221,6 +230,7 @@ def test_sentinels_of_a_cluster_permit_the_absence_that_its_vote_would(simulate)
     expect_failover(system, primary, replica)
 
 
+@pytest.mark.release
 @each(ALONE, WATCHED)
 def test_no_write_waits_for_sentinels(simulate, shape):
     system, primary, _ = leave_alone(simulate, shape, "is killed", 12_000)

@@ -87,6 +87,7 @@ def test_commands_change_the_primary_through_the_sentinels(system, shard):
     shard.write(replica)
 
 
+@pytest.mark.release
 def test_a_primary_hands_over_before_it_ends(system, shard):
     primary, replica = shard.settle()
     configure(system, [primary], "shutdown-on-sigterm", "failover")
@@ -96,6 +97,7 @@ def test_a_primary_hands_over_before_it_ends(system, shard):
     assert shard.is_written(replica)
 
 
+@pytest.mark.release
 def test_only_an_operator_promotes_a_node_that_is_no_member(system, shard):
     primary, replica = shard.settle()
     replica.kill()
@@ -113,6 +115,7 @@ def test_only_an_operator_promotes_a_node_that_is_no_member(system, shard):
     assert len(logged_at(replica, "are lost, if there were any")) == 1
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("loss", ["data", "everything", "copy"])
 def test_a_member_takes_over_from_a_primary_that_has_lost_files(system, shard, loss):
     primary, replica = shard.settle()
@@ -128,6 +131,7 @@ def test_a_member_takes_over_from_a_primary_that_has_lost_files(system, shard, l
     shard.write(replica)
 
 
+@pytest.mark.release
 def test_a_member_takes_over_from_a_primary_whose_file_was_cut_unnoticed(system, shard):
     primary, replica = shard.settle()
     earlier = data_files(primary)
@@ -146,6 +150,7 @@ def cut(node, earlier):
         del node.storage.find(HOME / path).data[len(data) :]
 
 
+@pytest.mark.release
 def test_the_longest_history_wins_after_a_power_failure(system, shard):
     primary, replica = shard.settle()
     primary.storage.sync_all()
@@ -160,6 +165,7 @@ def test_the_longest_history_wins_after_a_power_failure(system, shard):
     shard.write(replica)
 
 
+@pytest.mark.release
 def test_a_refused_start_leaves_the_only_member_a_member(system, shard):
     primary, replica = shard.settle()
     replica.kill()
@@ -178,6 +184,7 @@ def test_a_refused_start_leaves_the_only_member_a_member(system, shard):
     shard.write(primary)
 
 
+@pytest.mark.release
 def test_min_replicas_to_write_counts_members(system, shard):
     primary, replica = shard.settle()
     configure(system, [primary], "min-replicas-to-write", 1)
@@ -187,6 +194,7 @@ def test_min_replicas_to_write_counts_members(system, shard):
     assert str(system.call(primary, "INCR", KEY)).startswith("NOREPLICAS")
 
 
+@pytest.mark.release
 def test_the_mode_switches_both_ways(system, shard):
     primary, replica = shard.settle()
     assert "appendonly yes" in str(

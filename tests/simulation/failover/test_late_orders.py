@@ -65,6 +65,7 @@ def test_a_replica_that_has_not_answered_since_the_primary_is_down_gets_no_promo
     assert_primary_stays(system)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", SHAPES, ids=str)
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_promotion_that_waits_in_a_partition_is_not_delivered_after_it(simulate, shape, is_killed):
@@ -79,6 +80,7 @@ def test_a_promotion_that_waits_in_a_partition_is_not_delivered_after_it(simulat
     assert_primary_stays(system)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", SHAPES[:2], ids=str)
 def test_a_stopped_replica_does_not_run_an_abandoned_promotion_when_it_continues(simulate, shape):
     system = settled(simulate, shape)
@@ -92,6 +94,7 @@ def test_a_stopped_replica_does_not_run_an_abandoned_promotion_when_it_continues
     assert_primary_stays(system)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("is_old_primary", [False, True])
 def test_a_node_that_was_stopped_during_the_order_to_follow_gets_it_again(simulate, is_old_primary):
     """The reset discards that order too. The usual correction would come only after eight seconds."""
@@ -124,6 +127,7 @@ def test_a_promotion_ends_with_its_failover_although_the_replica_is_not_down_yet
     assert promoted_at(replica) == []
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", SHAPES[:2], ids=str)
 def test_a_replica_that_diverges_after_it_was_chosen_is_not_promoted(simulate, shape):
     system = simulate(shape, is_formed=False)

@@ -50,6 +50,7 @@ def test_a_busy_primary_is_not_suspected(simulate, shape):
     assert system.call(replica, "DBSIZE") == 1
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("shape", "work"),
     [
@@ -70,6 +71,7 @@ def test_heavy_work_makes_no_node_suspect(simulate, shape, work):
     assert system.world.now_ms - began_ms > 2 * DOWN_AFTER_MS
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("mode", ["async", "sync"])
 def test_sentinels_log_in_to_a_busy_node(simulate, mode):
     system = simulate(Deployment(mode=mode))
@@ -90,6 +92,7 @@ def test_sentinels_log_in_to_a_busy_node(simulate, mode):
     assert suspicions(system) == []
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("mode", ["async", "sync"])
 def test_links_that_sentinels_open_during_a_slow_script_are_answered_during_later_work(simulate, mode):
     system = simulate(Deployment(mode=mode, settings={"busy-reply-threshold": 100}))
@@ -106,6 +109,7 @@ def test_links_that_sentinels_open_during_a_slow_script_are_answered_during_late
     check_heavy_work(system, "a transaction", Random(0))
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", SHAPES, ids=str)
 def test_a_replica_takes_over_after_the_long_work_of_its_dead_primary(simulate, shape):
     system = simulate(shape)

@@ -49,6 +49,7 @@ def lose_primary_before_first_copy(system):
     return primary, replica
 
 
+@pytest.mark.release
 @each(WATCHED, VOTING)
 @pytest.mark.parametrize("copy_ms", [100, 60_000])
 def test_a_replica_that_has_moved_does_not_take_over_its_new_shard(simulate, shape, copy_ms):
@@ -77,6 +78,7 @@ def test_a_moved_replica_that_an_operator_promotes_drops_the_keys_of_its_former_
     assert [system.call(node, "DBSIZE") for node in (primary, replica)] == [KEYS, 0]
 
 
+@pytest.mark.release
 def test_a_promotion_that_arrives_after_the_move_is_refused(simulate):
     system = simulate(WATCHED)
     (primary, replica), (other, _), _ = system.shards
@@ -97,6 +99,7 @@ def test_a_promotion_that_arrives_after_the_move_is_refused(simulate):
     assert promoted_at(replica) == [] and other.is_primary
 
 
+@pytest.mark.release
 def test_a_replica_whose_bus_port_is_blocked_is_the_last_choice(simulate):
     system = simulate(attrs.evolve(WATCHED, replicas=2))
     primary, blocked, other = system.shards[0]
@@ -109,6 +112,7 @@ def test_a_replica_whose_bus_port_is_blocked_is_the_last_choice(simulate):
     assert other.is_primary
 
 
+@pytest.mark.release
 def test_a_replica_with_the_data_of_another_group_is_not_promoted(simulate):
     system = simulate(ALONE)
     primary, replica = system.nodes
@@ -123,6 +127,7 @@ def test_a_replica_with_the_data_of_another_group_is_not_promoted(simulate):
     assert promoted_at(replica) == []
 
 
+@pytest.mark.release
 @each(ALONE, WATCHED, VOTING)
 def test_a_shard_waits_for_a_primary_that_fails_before_the_first_copy(simulate, shape):
     system = simulate(shape)
@@ -140,6 +145,7 @@ def test_a_shard_waits_for_a_primary_that_fails_before_the_first_copy(simulate, 
     )
 
 
+@pytest.mark.release
 @each(ALONE, WATCHED, VOTING)
 def test_the_named_command_ends_the_wait_and_the_primary_keeps_a_file(simulate, shape):
     system = simulate(shape)
@@ -154,6 +160,7 @@ def test_the_named_command_ends_the_wait_and_the_primary_keeps_a_file(simulate, 
     assert any(path.endswith(system.info(primary)["replaced_file"]) for path in primary.storage.files())
 
 
+@pytest.mark.release
 @each(*map(as_cache, (ALONE, WATCHED, VOTING)))
 def test_a_cache_heals_with_an_empty_replica(simulate, shape):
     system = simulate(shape)
@@ -172,6 +179,7 @@ def test_a_sentinel_that_names_no_shard_cannot_promote_an_empty_replica(simulate
     demand(system, replica, *request)
 
 
+@pytest.mark.release
 @each(ALONE, WATCHED, VOTING)
 @pytest.mark.parametrize("all_restart", [False, True])
 def test_a_replica_that_was_down_waits_for_the_primary(simulate, shape, all_restart):
@@ -190,6 +198,7 @@ def test_a_replica_that_was_down_waits_for_the_primary(simulate, shape, all_rest
     assert sizes(system, [primary, replica]) == [2 * KEYS] * 2
 
 
+@pytest.mark.release
 @each(ALONE, WATCHED)
 @pytest.mark.parametrize("gap_ms", [1000, 0])
 def test_two_replicas_that_were_down_do_not_vouch_for_each_other(simulate, shape, gap_ms):
@@ -211,6 +220,7 @@ def test_two_replicas_that_were_down_do_not_vouch_for_each_other(simulate, shape
     assert sizes(system, shard) == [2 * KEYS] * 3
 
 
+@pytest.mark.release
 @each(ALONE, WATCHED)
 @pytest.mark.parametrize("way", ["kill", "pause"])
 def test_a_former_primary_waits_for_its_successor(simulate, shape, way):
@@ -253,6 +263,7 @@ def test_a_replica_that_restarts_after_the_failure_is_still_promoted(simulate, s
     assert system.call(replica, "DBSIZE") == KEYS
 
 
+@pytest.mark.release
 @each(WATCHED, VOTING, as_cache(WATCHED))
 @pytest.mark.parametrize("index", [0, 1])
 def test_a_replica_replaces_a_primary_that_restarts_with_an_empty_directory(simulate, shape, index):
@@ -271,6 +282,7 @@ def test_a_replica_replaces_a_primary_that_restarts_with_an_empty_directory(simu
     system.wait_until_whole(without=frozenset([primary]))
 
 
+@pytest.mark.release
 @each(WATCHED, VOTING)
 @pytest.mark.parametrize("replica_restarts", [False, True])
 def test_a_replica_replaces_a_primary_that_has_kept_only_its_id(simulate, shape, replica_restarts):
@@ -289,6 +301,7 @@ def test_a_replica_replaces_a_primary_that_has_kept_only_its_id(simulate, shape,
     assert sizes(system, [primary, replica]) == [KEYS, KEYS]
 
 
+@pytest.mark.release
 @each(ALONE, UNWATCHED, as_cache(ALONE), attrs.evolve(ALONE, replicas=2), attrs.evolve(ALONE, appendfsync=""))
 def test_without_a_cluster_an_emptied_primary_gets_its_data_back(simulate, shape):
     system = simulate(shape)
@@ -331,6 +344,7 @@ def test_an_emptied_primary_keeps_its_first_writes_in_a_file(simulate, shape):
     assert "replaced_file" not in system.info(primary)
 
 
+@pytest.mark.release
 @each(ALONE, UNWATCHED)
 def test_a_replica_that_comes_too_late_keeps_its_data_until_an_operator_gives_them_up(simulate, shape):
     system = simulate(shape)
@@ -353,6 +367,7 @@ def test_a_replica_that_comes_too_late_keeps_its_data_until_an_operator_gives_th
     assert sizes(system, system.nodes) == [1, 1]
 
 
+@pytest.mark.release
 @each(ALONE, UNWATCHED)
 @pytest.mark.parametrize("way", ["killed", "stopped with a session", "given a snapshot"])
 def test_a_replica_keeps_its_data_if_an_emptied_primary_has_restarted_with_new_keys(simulate, shape, way):
@@ -471,6 +486,7 @@ def test_data_that_an_emptied_primary_has_copied_do_not_yield_to_those_of_anothe
     assert sizes(system, system.nodes) == [2 * KEYS] * 3
 
 
+@pytest.mark.release
 @each(
     attrs.evolve(VOTING, settings={"cluster-replica-validity-factor": 0}),
     attrs.evolve(WATCHED, sentinel_lines=(f"sentinel stale-replica-delay {GROUP} 1",)),
@@ -512,6 +528,7 @@ def test_a_primary_that_is_emptied_just_after_failover_does_not_replace_its_succ
     assert sizes(system, system.nodes) == [KEYS, KEYS]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("gap_ms", "priority"),
     [(0, 200), (0, 0), (2, 200), (5, 0), (20, 200), (300, 0), (900, 200), (1100, 0), (1300, 200)],

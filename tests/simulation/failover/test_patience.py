@@ -53,6 +53,7 @@ def check_replaced(system, ending):
     assert system.call(replica, "MGET", KEY, "{b}n") == [b"acknowledged!", None]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", [PLAIN, SYNC, WATCHED, WATCHED_SYNC, VOTING], ids=str)
 def test_a_busy_primary_is_replaced_after_twenty_seconds(simulate, shape):
     system = simulate(shape)
@@ -67,6 +68,7 @@ def test_a_busy_primary_is_replaced_after_twenty_seconds(simulate, shape):
     assert logged_at(primary, "No longer busy")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", [PLAIN, SYNC, WATCHED, WATCHED_SYNC], ids=str)
 def test_sentinel_failover_does_not_wait_for_the_work(simulate, shape):
     system = simulate(shape)
@@ -80,6 +82,7 @@ def test_sentinel_failover_does_not_wait_for_the_work(simulate, shape):
     check_replaced(system, ending)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("options", [(), ("FORCE",), ("TAKEOVER",)], ids=str)
 @pytest.mark.parametrize("shape", [VOTING, WATCHED_SYNC], ids=str)
 def test_cluster_failover_does_not_wait_for_the_work(simulate, shape, options):
@@ -147,6 +150,7 @@ def test_a_silent_primary_still_lets_its_script_be_killed(simulate):
     system.wait_until_whole()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("shape", "timeout_ms", "durations_ms"),
     [

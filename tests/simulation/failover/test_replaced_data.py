@@ -91,6 +91,7 @@ def rejoin(system):
     system.world.run(3000)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("shape", "load_ms", "failure"),
     [
@@ -110,6 +111,7 @@ def test_a_replica_takes_over_with_the_snapshot_that_has_arrived(simulate, shape
     assert system.call(replica, "DBSIZE") == 400
 
 
+@pytest.mark.release
 @each(ALONE, WATCHED, VOTING)
 def test_a_replica_with_less_data_does_not_overtake_one_that_loads(simulate, shape):
     system = simulate(attrs.evolve(shape, replicas=2))
@@ -143,6 +145,7 @@ def test_the_writes_that_have_arrived_behind_the_snapshot_are_applied(simulate):
     assert system.call(replica, "DBSIZE") == 405
 
 
+@pytest.mark.release
 @each(*map(with_snapshots, (UNWATCHED, ALONE, VOTING)), UNWATCHED, WATCHED)
 @pytest.mark.parametrize("all_stop", [True, False])
 def test_a_backup_on_the_primary_is_kept_and_named(simulate, shape, all_stop):
@@ -180,6 +183,7 @@ def test_a_primary_serves_a_file_that_was_set_aside(simulate, shape):
     assert kept(system, replica) == [3, 10]
 
 
+@pytest.mark.release
 @each(ALONE, WATCHED, VOTING)
 @pytest.mark.parametrize("lost", [2, 0])
 def test_a_replaced_primary_keeps_a_file_only_for_writes_that_its_successor_lacks(simulate, shape, lost):
@@ -398,6 +402,7 @@ def test_a_target_keeps_the_keys_that_their_source_still_has(simulate, way, file
     assert not files or target.storage.files()[system.info(target)["replaced_file"]].count(b"newer") == 3
 
 
+@pytest.mark.release
 @each(VOTING, attrs.evolve(WATCHED, mode="sync"))
 def test_a_slot_that_moves_leaves_no_file(simulate, shape):
     system = simulate(shape)
@@ -409,6 +414,7 @@ def test_a_slot_that_moves_leaves_no_file(simulate, shape):
     assert not any(kept(system, node) for node in system.nodes)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("fault", ["no guard", "deleted file", ""])
 def test_seeds_demand_the_file_even_for_an_excused_loss(simulate, fault):
     system = simulate(attrs.evolve(ALONE, settings={"replica-replaced-files": 0 if fault == "no guard" else 2}))

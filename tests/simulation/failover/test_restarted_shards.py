@@ -108,6 +108,7 @@ def test_synchronous_replication_does_not_begin_before_the_replica_has_answered(
     assert value_in(system, shard) == b"new"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("has_priorities", [False, True], ids=["equal", "preferred"])
 @pytest.mark.parametrize("shards", [0, 2])
 def test_sentinels_prefer_newer_data_to_a_replica_that_has_just_followed_the_older_ones(

@@ -74,6 +74,7 @@ def test_sentinel_failover_does_not_take_the_refusal_for_a_missing_password(simu
     assert [each[1][0] for each in replies] == [b"kept"] * 2
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shards", [0, 1])
 def test_sentinels_select_another_replica(simulate, shards):
     system = simulate(attrs.evolve(FORGETFUL, replicas=2, shards=shards))
@@ -141,6 +142,7 @@ def test_a_restarted_target_of_failover_wins_against_a_lagging_replica(simulate)
     assert system.call(target, "GET", KEY) == b"kept"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("returns", [True, False])
 def test_a_successor_that_has_lost_its_disk_waits_for_the_former_primary(simulate, returns):
     system = simulate(Deployment(mode="async"))

@@ -59,6 +59,7 @@ def test_a_long_command_is_answered_while_a_cluster_is_formed(simulate):
     demand(system, node, "DEBUG", "SLEEP", 0.6)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("seed", range(4))
 def test_a_replica_takes_over_from_a_primary_that_returns_without_its_data(simulate, seed):
     """The replica may have had no message of the cluster bus since its first synchronization."""

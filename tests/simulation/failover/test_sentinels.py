@@ -64,6 +64,7 @@ def test_the_old_primary_is_demoted_when_it_returns(simulate):
     system.wait_until_whole()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("keys", [300, 700, 1100])
 def test_an_old_primary_that_loads_for_seconds_is_demoted_before_it_accepts_a_write(simulate, keys):
     """It refuses REPLICAOF while it loads, and holds its clients for only 1.5 s afterwards."""
@@ -123,6 +124,7 @@ def test_the_old_primary_accepts_no_write_while_its_successor_is_silent(simulate
     assert system.call(old, "GET", "newer") == b"1"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("absent_ms", [0, 4200, 4800, 5500, 8000])
 def test_the_old_primary_is_promoted_once_if_its_successor_stays_away(simulate, absent_ms):
     system = replaced_primary_and_successor(simulate, (f"sentinel stale-replica-delay {GROUP} 5000",))
@@ -136,6 +138,7 @@ def test_the_old_primary_is_promoted_once_if_its_successor_stays_away(simulate, 
     demand(system, old, "SET", "newest", "1")
 
 
+@pytest.mark.release
 def test_an_operator_promotes_a_former_primary_if_all_newer_nodes_are_lost(simulate):
     system = settled(simulate, TWO_REPLICAS)
     old, *replicas = system.nodes
@@ -239,6 +242,7 @@ def test_a_replica_copies_a_primary_that_cannot_save_before_it_takes_over(simula
     assert system.call(replica, "GET", "kept") == b"1"
 
 
+@pytest.mark.release
 def test_a_primary_that_cannot_save_is_not_replaced_by_a_replica_that_cannot_copy_it(simulate):
     system = primary_without_disk_and_empty_replica(simulate)
     primary, replica = system.nodes

@@ -64,6 +64,7 @@ def counting(system):
     return {system.nodes[0]: Counter(system, system.nodes[0])}
 
 
+@pytest.mark.release
 @each(SNAPSHOTS, APPEND_ONLY, attrs.evolve(SNAPSHOTS, replicas=2))
 def test_the_sentinels_let_a_replica_take_over_and_no_write_is_lost(simulate, shape):
     system = prepared(simulate, shape)
@@ -75,6 +76,7 @@ def test_the_sentinels_let_a_replica_take_over_and_no_write_is_lost(simulate, sh
     assert 1000 < promoted_at(primary)[0] - began_ms < 3000, "clients wait as after each restart, not for the copy"
 
 
+@pytest.mark.release
 def test_the_sentinels_may_prefer_another_replica_with_the_same_data(simulate):
     system = prepared(simulate, attrs.evolve(SNAPSHOTS, replicas=2))
     former, *replicas = system.nodes
@@ -85,6 +87,7 @@ def test_the_sentinels_may_prefer_another_replica_with_the_same_data(simulate):
     assert logged_at(former, STEPS_DOWN)
 
 
+@pytest.mark.release
 def test_a_read_gets_no_old_data_while_the_primary_steps_down(simulate):
     system = prepared(simulate, SNAPSHOTS)
     former, replica = system.nodes
@@ -96,6 +99,7 @@ def test_a_read_gets_no_old_data_while_the_primary_steps_down(simulate):
     assert [type(read.value) for read in (early, late)] == [NoReply] * 2
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("obstacle", ["no sentinels", "no majority", "priority 0", "restarted replica"])
 def test_the_primary_keeps_its_role_and_copies_if_nobody_can_promote(simulate, obstacle):
     system = prepared(simulate, attrs.evolve(SNAPSHOTS, sentinels=0 if obstacle == "no sentinels" else 3))
@@ -136,6 +140,7 @@ def serve_backup(system, replica):
     system.world.run(500)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("sentinels", [0, 3])
 def test_the_primary_waits_for_a_replica_that_serves_a_long_backup(simulate, sentinels):
     system = prepared(simulate, attrs.evolve(SNAPSHOTS, sentinels=sentinels))
@@ -158,6 +163,7 @@ def test_the_primary_gives_up_a_replica_that_falls_silent_behind_a_backup(simula
     system.expect(lambda: logged_at(primary, "cannot be reached"), "the end of the wait", 6000)
 
 
+@pytest.mark.release
 def test_a_quick_copy_causes_no_failover(simulate):
     system = prepared(simulate, SNAPSHOTS)
     primary, replica = system.nodes
@@ -167,6 +173,7 @@ def test_a_quick_copy_causes_no_failover(simulate):
     assert logged_at(primary, COPIES) and promoted_at(replica) == []
 
 
+@pytest.mark.release
 def test_the_primary_does_not_step_down_for_a_preferred_replica_with_less_data(simulate):
     system = prepared(simulate, attrs.evolve(SNAPSHOTS, replicas=2, has_priorities=True))
     primary, preferred, _ = system.nodes
@@ -180,6 +187,7 @@ def test_the_primary_does_not_step_down_for_a_preferred_replica_with_less_data(s
     assert logged_at(primary, STEPS_DOWN) == []
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("fault", ["the leader", "the replica"])
 def test_a_primary_that_has_stepped_down_waits_for_the_sentinels(simulate, fault):
     """The next leader promotes the replica. If that is gone, it promotes the former primary."""
@@ -198,6 +206,7 @@ def test_a_primary_that_has_stepped_down_waits_for_the_sentinels(simulate, fault
         assert [time_ms > ordered_ms for time_ms in promoted_at(former)] == [True]
 
 
+@pytest.mark.release
 def test_a_primary_that_sentinels_promote_again_finishes_its_copy(simulate):
     """The replica restarts before a sentinel has seen its promotion. So it is stale, but has the newest data."""
     system = prepared(simulate, SNAPSHOTS)
@@ -217,6 +226,7 @@ def test_a_primary_that_sentinels_promote_again_finishes_its_copy(simulate):
     check_nothing_is_lost(system, {})
 
 
+@pytest.mark.release
 def test_the_time_of_a_long_load_does_not_make_the_replica_stale_for_the_next_leader(simulate):
     system = simulate(SNAPSHOTS)
     former, replica = system.nodes
@@ -247,6 +257,7 @@ def test_the_primary_does_not_step_down_for_a_replica_that_has_lost_its_data(sim
     assert "copies newer data" in str(pipeline(system, primary, *order)[1])
 
 
+@pytest.mark.release
 def test_sentinel_failover_during_the_copy_loses_nothing(simulate):
     system = prepared(simulate, attrs.evolve(SNAPSHOTS, settings={**SETTINGS, "replica-recovery-wait": 60_000}))
     _, replica = system.nodes
@@ -258,6 +269,7 @@ def test_sentinel_failover_during_the_copy_loses_nothing(simulate):
     assert check_nothing_is_lost(system, counters) is replica
 
 
+@pytest.mark.release
 def test_the_target_of_failover_stays_the_primary_while_the_former_one_copies_from_a_third_node(simulate):
     system = prepared(simulate, attrs.evolve(SNAPSHOTS, replicas=2))
     former, target, _ = system.nodes
@@ -270,6 +282,7 @@ def test_the_target_of_failover_stays_the_primary_while_the_former_one_copies_fr
     assert check_nothing_is_lost(system, {target: Counter(system, target)}) is target
 
 
+@pytest.mark.release
 def test_the_successor_crashes_while_the_former_primary_loads_the_only_other_copy(simulate):
     system = prepared(simulate, SNAPSHOTS)
     former, successor = system.nodes

@@ -18,6 +18,7 @@ def increment(system):
     ]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("roles", "down_ms"),
     [

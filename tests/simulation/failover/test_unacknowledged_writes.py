@@ -41,6 +41,7 @@ def verdict_after_return(system, node):
     return ["warning" for _ in warnings] + ["notice" for _ in notices]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("fault", ["cut", "kill", "lose_power"])
 def test_a_primary_that_has_failed_under_writes_needs_no_operator(simulate, shards, fault):
     system, primary, replica = start(simulate, shards)
@@ -52,6 +53,7 @@ def test_a_primary_that_has_failed_under_writes_needs_no_operator(simulate, shar
     assert verdict_after_return(system, primary) == ["notice"]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("away_ms", [0, 1000])
 def test_a_member_that_is_ahead_of_the_successor_needs_no_operator(simulate, shards, away_ms):
     system, primary, ahead, successor = start(simulate, shards, replicas=2)
@@ -61,6 +63,7 @@ def test_a_member_that_is_ahead_of_the_successor_needs_no_operator(simulate, sha
     assert [verdict_after_return(system, node) for node in (primary, ahead)] == [["notice"], ["notice"]]
 
 
+@pytest.mark.release
 def test_a_member_that_is_ahead_and_is_redirected_late_needs_no_operator(simulate, request, shards):
     def reset_links():
         for connection in ahead.interface.connections():
@@ -88,6 +91,7 @@ def test_a_member_that_is_ahead_and_is_redirected_late_needs_no_operator(simulat
     assert [verdict_after_return(system, node) for node in (primary, ahead)] == [["notice"], ["notice"]]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("has_led_before", [False, True])
 def test_an_accepted_loss_is_a_warning(simulate, shards, has_led_before):
     system, primary, replica = start(simulate, shards)
@@ -119,6 +123,7 @@ def test_asynchronous_writes_are_a_warning_although_the_mode_is_on_again(simulat
     assert verdict_after_return(system, primary) == ["warning"]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("change", ["edit", "backup"])
 def test_files_that_an_operator_has_changed_are_a_warning(simulate, shards, change):
     system, primary, replica = start(simulate, shards)

@@ -48,6 +48,7 @@ def test_sentinels_name_the_target_of_failover_after_a_second(simulate, replicas
     assert [node for node in system.nodes if promoted_at(node)] == [successor]
 
 
+@pytest.mark.release
 def test_after_that_both_nodes_restart_in_their_new_roles(simulate):
     system = simulate(NO_FILES)
     old, successor = hand_over(system)
@@ -63,6 +64,7 @@ def test_after_that_both_nodes_restart_in_their_new_roles(simulate):
     assert_whole(system, successor, b"old")
 
 
+@pytest.mark.release
 def test_sentinel_failover_needs_no_second_failover(simulate):
     system = simulate(PATIENT)
     demand(system, system.nodes[0], "SET", KEY, "kept")
@@ -72,6 +74,7 @@ def test_sentinel_failover_needs_no_second_failover(simulate):
     assert [len(logged_at(each, "+try-failover master")) for each in system.sentinels] == [1, 0, 0]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("shape", "replicas", "end"),
     [
@@ -109,6 +112,7 @@ def test_a_restarted_primary_stays_if_a_promoted_replica_lacks_its_writes(simula
     assert_whole(system, primary, b"kept")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("end", ["kill", "terminate"])
 def test_a_detached_replica_does_not_replace_a_restarted_primary(simulate, end):
     system = simulate(attrs.evolve(PATIENT, settings={"repl-ping-replica-period": 10, "repl-timeout": 60}))
@@ -123,6 +127,7 @@ def test_a_detached_replica_does_not_replace_a_restarted_primary(simulate, end):
     assert_whole(system, primary, b"kept")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("absent_ms", [0, 130, 470])
 def test_the_target_of_an_aborted_failover_does_not_win_against_newer_data(simulate, absent_ms):
     system = simulate(attrs.evolve(NO_FILES, replicas=2))
@@ -143,6 +148,7 @@ def test_the_target_of_an_aborted_failover_does_not_win_against_newer_data(simul
     assert_whole(system, primary, b"kept")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("running_ms", [3000, 15_000])
 def test_a_primary_that_has_restarted_before_an_aborted_failover_stays(simulate, running_ms):
     system = simulate(attrs.evolve(PATIENT, replicas=2))
@@ -162,6 +168,7 @@ def test_a_primary_that_has_restarted_before_an_aborted_failover_stays(simulate,
     assert_whole(system, primary, b"kept")
 
 
+@pytest.mark.release
 def test_an_earlier_failover_does_not_make_a_replaced_primary_the_successor(simulate):
     system = simulate(Deployment(mode="async"))
     new, replaced = hand_over(system)
@@ -218,6 +225,7 @@ def test_the_successor_has_saved_its_role_before_a_sentinel_names_it(simulate):
     assert saved == [True]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_no_other_node_is_promoted_while_the_successor_is_briefly_silent(simulate, replicas):
     system = simulate(attrs.evolve(PATIENT, replicas=replicas))
@@ -231,6 +239,7 @@ def test_no_other_node_is_promoted_while_the_successor_is_briefly_silent(simulat
     assert [node for node in system.nodes if promoted_at(node)] == [successor]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("lead_ms", [2, 4, 6, 8])
 def test_a_second_failover_during_the_election_loses_nothing(simulate, lead_ms):
     with System(0, PATIENT) as rehearsal:
@@ -251,6 +260,7 @@ def test_a_second_failover_during_the_election_loses_nothing(simulate, lead_ms):
     assert {int(system.call(node, "GET", "count") or 0) for node in system.nodes} == {count}
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("delay_ms", range(1100, 1700, 150))
 def test_a_second_failover_while_the_sentinels_switch_is_not_undone(simulate, delay_ms):
     system = simulate(attrs.evolve(PATIENT, replicas=2))
@@ -266,6 +276,7 @@ def test_a_second_failover_while_the_sentinels_switch_is_not_undone(simulate, de
     assert {system.call(node, "GET", KEY) for node in system.nodes} == {b"new"}
 
 
+@pytest.mark.release
 def test_a_replica_that_is_promoted_after_a_restart_of_the_primary_is_demoted(simulate):
     system = simulate(PATIENT)
     primary, replica = system.nodes
@@ -278,6 +289,7 @@ def test_a_replica_that_is_promoted_after_a_restart_of_the_primary_is_demoted(si
     assert not any(logged_at(each, "+sdown") for each in system.sentinels)
 
 
+@pytest.mark.release
 def test_a_replica_that_has_just_joined_takes_over(simulate):
     system = simulate(Deployment(mode="async"))
     primary, lagging = system.nodes

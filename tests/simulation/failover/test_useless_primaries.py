@@ -54,6 +54,7 @@ def block_bus(system, node):
     return system.world.network.block(pairs, node.state.myself.bus_port)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("coverage", ["yes", "no"])
 @pytest.mark.parametrize("mode", ["async", "sync"])
 def test_sentinels_replace_a_primary_whose_bus_port_is_blocked(simulate, mode, coverage):
@@ -72,6 +73,7 @@ def test_sentinels_replace_a_primary_whose_bus_port_is_blocked(simulate, mode, c
     assert int(system.call(replica, "GET", KEY)) == counter.acknowledged[-1] + 1
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("trouble", ["most shards are down", "the whole shard is blocked"])
 def test_sentinels_keep_a_primary_whose_replica_could_not_serve_either(simulate, trouble):
     system = simulate(Deployment(shards=3, mode="async"))

@@ -84,6 +84,7 @@ def test_a_voter_that_is_only_down_is_not_replaced_by_a_further_sentinel(simulat
     assert field_at(system, first, "missing-voters") == [my_id]
 
 
+@pytest.mark.release
 def test_a_lost_majority_needs_a_reset(simulate):
     system = simulate(Deployment(sentinel_lines=REPLACING))
     first, *others = system.sentinels
@@ -100,6 +101,7 @@ def test_a_lost_majority_needs_a_reset(simulate):
     check_failover(system)
 
 
+@pytest.mark.release
 def test_three_of_five_voters_with_few_rights_decide(simulate):
     rules = documented_rules("`sentinel auth-user`")
     lines = (f"sentinel auth-user {GROUP} watcher", f"sentinel auth-pass {GROUP} secret")

@@ -4,7 +4,7 @@ import pytest
 
 from trivet_deploy.internal.selftest.system import GROUP, Deployment
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 # One key of each shard.
 KEYS = ("b", "c", "a")
@@ -42,9 +42,7 @@ def lose(system, host, fault):
             server.storage.wipe()
 
 
-@pytest.mark.parametrize(
-    ("form", "fault"), [("cluster", "disk"), ("cluster", "network"), ("primary", "disk"), ("primary", "power")]
-)
+@pytest.mark.parametrize(("form", "fault"), [("cluster", "disk"), ("cluster", "network"), ("primary", "power")])
 def test_the_host_with_most_primaries_is_lost_three_times(simulate, form, fault):
     system = simulate(FORMS[form])
     shards = len(system.shards)

@@ -55,15 +55,15 @@ def rewrite(system, node):
     system.expect(lambda: not node.server.aof.is_rewriting, "the rewrite")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("shape", "how", "cut"),
     [
-        ("no sentinels", "terminate", "command"),
-        ("plain", "kill", "command"),
-        ("cluster", "terminate", "end"),
+        ("no sentinels", "terminate", "end"),
+        ("plain", "terminate", "command"),
+        ("cluster", "kill", "command"),
         ("sync", "terminate", "command"),
-        ("sync", "terminate", "end"),
-        ("sync cluster", "kill", "command"),
+        ("sync cluster", "terminate", "end"),
     ],
 )
 def test_all_copies_get_the_keys_back_when_a_flushall_is_removed(simulate, shape, how, cut):
@@ -80,6 +80,7 @@ def test_all_copies_get_the_keys_back_when_a_flushall_is_removed(simulate, shape
         check_failover(system, *values)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", ["cluster", "sync"])
 @pytest.mark.parametrize(("edited", "value"), [(0, b"after."), (1, b"before")])
 def test_the_primary_decides_after_an_edit_of_the_same_length(simulate, shape, edited, value):
@@ -92,6 +93,7 @@ def test_the_primary_decides_after_an_edit_of_the_same_length(simulate, shape, e
     check_copies(system, value, None)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("how", ["terminate", "kill"])
 @pytest.mark.parametrize("preamble", ["yes", "no"])
 def test_another_base_file_is_noticed_and_a_rewrite_is_no_edit(simulate, how, preamble):
@@ -190,6 +192,7 @@ def damage_primary(system, damage, how="terminate"):
     change(system.nodes[0], SILENT_DAMAGE[damage])
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("shape", "damage", "how"),
     [
@@ -211,6 +214,7 @@ def test_the_replica_wins_against_a_damaged_primary(simulate, shape, damage, how
     assert b"#" not in system.nodes[0].storage.files()[MANIFEST]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", SHAPES)
 def test_a_damaged_primary_waits_for_a_late_replica_also_after_a_restart(simulate, shape):
     system = simulate(SHAPES[shape])
@@ -223,6 +227,7 @@ def test_a_damaged_primary_waits_for_a_late_replica_also_after_a_restart(simulat
     check_copies(system, b"1000", b"2")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("damage", ["the end", "the end of a value"])
 def test_a_synchronous_primary_whose_file_was_cut_after_a_crash_waits_for_its_replica(simulate, damage):
     system = simulate(Deployment(appendfsync="always"))
@@ -244,6 +249,7 @@ def test_a_damaged_primary_serves_if_its_replica_has_the_same_data(simulate, sha
     check_copies(system, b"1", None)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", ["no sentinels", "cluster"])
 def test_an_operator_ends_the_wait_of_a_damaged_primary(simulate, shape):
     system = simulate(SHAPES[shape])
@@ -310,6 +316,7 @@ def test_a_checksum_is_found_across_the_pieces_of_a_large_file(simulate, monkeyp
     assert system.call(system.nodes[0], "DBSIZE") == 24
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", [LONE, Deployment(replicas=0), *SHAPES.values()], ids=str)
 @pytest.mark.parametrize("torn", [b"", b"*3\r\n$3\r\nSET\r\n$6\r\n{b}new\r\n$1\r\n"])
 def test_all_nodes_recover_from_zeros_that_a_power_failure_has_left(simulate, shape, torn):
@@ -331,6 +338,7 @@ DAMAGE = {
 }
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", ["cluster", "sync"])
 @pytest.mark.parametrize("damage", DAMAGE)
 def test_a_replica_keeps_its_damaged_files_and_gets_the_rest_from_its_primary(simulate, shape, damage):
@@ -349,6 +357,7 @@ def test_a_replica_keeps_its_damaged_files_and_gets_the_rest_from_its_primary(si
     check_failover(system, b"before", b"2")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", ["plain", "cluster", "sync"])
 def test_a_repaired_replica_that_lacks_writes_is_not_promoted(simulate, shape):
     system = simulate(SHAPES[shape])

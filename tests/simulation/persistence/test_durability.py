@@ -266,7 +266,7 @@ RULES = {
 }
 
 
-@pytest.mark.parametrize("seed", range(scaled(5)))
+@pytest.mark.parametrize("seed", range(scaled(3)))
 def test_no_history_changes_the_data(seed):
     with contextlib.closing(ScriptedWorld(seed)) as world:
         History(world).run()

@@ -156,6 +156,7 @@ def test_a_move_between_two_flushes_does_not_hide_the_keys(simulate, tmp_path):
         assert restored_data(history, Moment.before(changes_named(history, b"FLUSHALL")), tmp_path) == data
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("ahead_ms", [-500, 500])
 @pytest.mark.parametrize("is_atomic", [False, True])
 def test_no_key_is_lost_in_a_move_between_different_clocks(simulate, tmp_path, ahead_ms, is_atomic):
@@ -414,6 +415,7 @@ def test_a_time_that_came_twice_is_refused_but_its_flush_can_be_undone(simulate,
         assert restored_data(history, Moment.before(changes_named(history, b"FLUSHALL")), tmp_path) == twice[1]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("change", "reason"),
     [

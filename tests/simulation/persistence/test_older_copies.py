@@ -40,6 +40,7 @@ def with_older_copy(simulate, shape, index, way="cp", *, is_running=False, how="
     return system
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("shape", "way"),
     [("no sentinels", "cp"), ("plain", "replace"), ("cluster", "cp"), ("sync", "cp"), ("sync cluster", "replace")],
@@ -50,6 +51,7 @@ def test_the_replica_wins_against_an_older_copy_of_its_primary(simulate, shape, 
     check_copies(system, b"1", b"2")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shape", ["no sentinels", "plain", "cluster"])
 @pytest.mark.parametrize("is_written", [False, True])
 def test_a_late_replica_wins_unless_the_asynchronous_primary_has_had_a_write(simulate, shape, is_written):
@@ -87,6 +89,7 @@ def test_a_node_that_was_reset_does_not_hand_over_to_the_successor_of_its_loaded
     assert (old.is_primary, successor.is_primary) == (True, False)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("shape", "index"), [("sync", 0), ("sync cluster", 1)], ids=["primary", "replica"])
 @pytest.mark.parametrize(
     ("way", "is_running", "how"),
@@ -106,6 +109,7 @@ def test_a_synchronous_shard_waits_for_the_node_with_the_later_data(simulate, sh
     check_copies(system, b"1", b"2")
 
 
+@pytest.mark.release
 def test_an_older_copy_of_the_only_member_waits_for_an_operator(simulate):
     system = with_older_copy(simulate, Deployment(replicas=0), 0)
     (node,) = system.nodes
@@ -118,6 +122,7 @@ def test_an_older_copy_of_the_only_member_waits_for_an_operator(simulate):
     check_copies(system, b"1", None)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("replicas", [0, 1])
 def test_a_shard_serves_if_the_files_were_only_touched(simulate, replicas):
     """`chown -R` has this effect."""
@@ -134,6 +139,7 @@ def test_a_shard_serves_if_the_files_were_only_touched(simulate, replicas):
     assert [node.server.synchronous.in_sync.myself for node in system.nodes] == members
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("replicas", [0, 1])
 def test_a_primary_with_touched_files_may_crash_before_it_saves_its_state(simulate, replicas):
     """Its append-only file then has a new replication ID, which must not count as a replacement."""
@@ -152,6 +158,7 @@ def test_a_primary_with_touched_files_may_crash_before_it_saves_its_state(simula
     check_copies(system, b"1", None)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("shape", "way"),
     [("no sentinels", "replace"), ("plain", "cp"), ("cluster", "replace"), ("sync", "replace"), ("sync cluster", "cp")],

@@ -66,6 +66,7 @@ def interrupt(library, command):
     return str(change.value)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("command", "names"), [(SHELVES, [b"books", b"shelves"]), ("FT.DROPINDEX books", [])])
 def test_an_interrupted_change_reaches_all_shards_and_can_be_repeated(library, command, names):
     error = interrupt(library, command)
@@ -105,6 +106,7 @@ def test_a_new_shard_learns_the_definitions_and_forgets_them_when_it_leaves(libr
     library.system.expect(lambda: library.call(node, "DBSIZE") == 4, "the keys")
 
 
+@pytest.mark.release
 def test_an_operator_adds_a_shard_with_synchronous_replication(simulate):
     library = Library(simulate(Deployment(shards=2, mode="sync"))).filled()
     system, operator, primary = library.system, Operator(library.system), library.add_primary()

@@ -182,6 +182,7 @@ def test_a_large_part_neither_fills_the_link_nor_delays_heartbeats(library):
     assert not any(other.is_failing() for node in system.nodes for other in node.state.nodes.values())
 
 
+@pytest.mark.release
 def test_a_part_shows_no_write_that_may_still_be_lost(simulate):
     library = Library(simulate(Deployment(shards=2, mode="sync"))).filled()
     (primary, coordinator), member = library.primaries, library.replicas[0]
@@ -221,6 +222,7 @@ def test_an_overloaded_shard_skips_the_queries_that_nobody_waits_for(library, mo
     assert len(answered) == 1 + sum(search.value == EVERYTHING for search in searches) > 5
 
 
+@pytest.mark.release
 def test_answers_do_not_wait_behind_the_questions_of_other_nodes(library, monkeypatch):
     coordinator, other = library.primaries[:2]
     slow_down(monkeypatch, coordinator, 0.1)

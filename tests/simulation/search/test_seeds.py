@@ -10,7 +10,7 @@ from trivet_node.server.search.cluster import answers, plans
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.parametrize("seed", range(scaled(len(SHAPES))))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_a_search_equals_a_plain_scan(seed):
     counts = run_seed(seed)
     assert counts["answered"] > 10

@@ -51,6 +51,7 @@ def test_each_document_counts_once_while_its_slot_moves(large, query, result):
     assert large.call(source, query) == result
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("query", [SUM, "FT.SEARCH books * SORTBY year"], ids=["aggregate", "search"])
 def test_a_write_between_the_turns_of_a_shard_is_in_the_result(large, monkeypatch, query):
     shard, _, coordinator = large.primaries
@@ -81,6 +82,7 @@ def slow_down(monkeypatch, turn_s):
     return taken
 
 
+@pytest.mark.release
 def test_long_queries_wait_for_older_ones_beyond_their_limit_and_short_ones_pass(large, monkeypatch):
     assert large.call(large.primaries[0], SUM) == RESULT
     slow_down(monkeypatch, 0.05)
@@ -105,6 +107,7 @@ def test_a_shard_drops_the_long_queries_of_clients_that_have_left(large, monkeyp
     assert len({turns for server, turns in taken if server is shard.server}) < 10
 
 
+@pytest.mark.release
 def test_a_coordinator_that_takes_no_signs_of_work_gets_an_error_before_it_gives_up(large, monkeypatch):
     assert large.call(large.primaries[0], SUM) == RESULT
     within = commands._within
@@ -117,6 +120,7 @@ def test_a_coordinator_that_takes_no_signs_of_work_gets_an_error_before_it_gives
     assert all(error.endswith("has too many queries to run") for error in errors)
 
 
+@pytest.mark.release
 @pytest.mark.interpreted
 def test_searches_and_counts_go_on_while_the_shards_rebuild_after_ft_alter(large, monkeypatch):
     node = large.primaries[2]

@@ -91,6 +91,7 @@ def test_a_move_is_cancelled_in_the_same_burst(move):
     move.advance_to("success")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("state", ["snapshotting", "waiting-to-pause", "failover-granted", "success"])
 def test_a_killed_target_loses_no_key(move, state):
     move.advance_to(state)
@@ -106,6 +107,7 @@ def test_a_killed_source_leaves_no_key_on_the_target(move, state):
     move.check_target_is_empty()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("victim", ["source", "target", "replica"])
 def test_a_kill_in_the_middle_of_a_large_value_leaves_no_part_of_it(simulate, victim):
     settings = {"cluster-replica-no-failover": "yes"}
@@ -179,6 +181,7 @@ def test_moved_keys_survive_restarts(move):
     assert move.system.call(move.source, "DBSIZE") == 0
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("has_failed", [False, True])
 def test_a_silent_replica_of_the_target_holds_a_move_up_until_the_cluster_marks_it_as_failed(move, has_failed):
     system = move.system
@@ -214,6 +217,7 @@ def test_the_documented_rights_suffice(move):
     move.check_owner(move.target)
 
 
+@pytest.mark.release
 def test_with_sync_the_successor_of_a_source_asks_the_target_who_has_the_slots(simulate):
     move = Move(simulate(Deployment(shards=2)))
     system, successor = move.system, move.system.nodes[1]
@@ -226,6 +230,7 @@ def test_with_sync_the_successor_of_a_source_asks_the_target_who_has_the_slots(s
     move.check_owner(move.target)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("mode", "slow_step", "first_reason"),
     [
@@ -282,6 +287,7 @@ def test_a_move_that_cannot_end_fails_with_the_reason(simulate):
     move.check_target_is_empty()
 
 
+@pytest.mark.release
 def test_a_synchronous_move_ends_although_the_replica_of_the_target_is_far_away(simulate):
     move = Move(simulate(Deployment(shards=2)))
     move.system.world.network.delay(move.replica.address, 220)
@@ -292,6 +298,7 @@ def test_a_synchronous_move_ends_although_the_replica_of_the_target_is_far_away(
     move.check_owner(move.target)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("state", ["snapshotting", "waiting-to-pause"])
 def test_the_source_soon_notices_that_the_targets_machine_has_restarted(simulate, state):
     """The machine has acknowledged the source's last bytes, so TCP has nothing to repeat."""
@@ -308,6 +315,7 @@ def test_the_source_soon_notices_that_the_targets_machine_has_restarted(simulate
     assert move.state(move.source) == "failed"
 
 
+@pytest.mark.release
 def test_the_empty_lines_of_a_waiting_source_do_not_disturb_a_slow_target(simulate):
     system = simulate(Deployment(shards=2, settings={"repl-timeout": 60}))
     move = Move(system)

@@ -66,6 +66,7 @@ def test_a_target_that_is_cut_off_with_its_claim_acknowledges_no_write(simulate)
     assert final_value(system) == b"moved"
 
 
+@pytest.mark.release
 @pytest.mark.xfail(strict=True, reason="a snapshot lacks the staged keys, so a replica without another file loses them")
 def test_the_keys_survive_if_the_target_dies_after_its_claim_and_its_replica_restarts_from_a_snapshot(simulate):
     system = simulate(Deployment(shards=2, mode="async", appendfsync=""))

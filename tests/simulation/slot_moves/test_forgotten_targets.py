@@ -50,6 +50,7 @@ def test_the_successor_tells_the_outcome_of_an_atomic_move(simulate, step, has_m
     assert system.call(owner, "GET", KEY) == b"kept"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("mode", ["sync", "async"])
 def test_clients_still_find_the_keys_that_have_moved_one_by_one(simulate, mode):
     system = simulate(Deployment(shards=2, mode=mode))
@@ -65,6 +66,7 @@ def test_clients_still_find_the_keys_that_have_moved_one_by_one(simulate, mode):
     assert pipeline(system, successor, ("ASKING",), ("GET", KEY)) == [b"OK", b"kept"]
 
 
+@pytest.mark.release
 def test_a_member_that_takes_over_from_the_source_continues_the_move(simulate):
     """Its ledger still names the target."""
     system = simulate(Deployment(shards=2))

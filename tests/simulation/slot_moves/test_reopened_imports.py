@@ -120,6 +120,7 @@ def drop_heartbeats(node):
         connection.reset()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("fails", [False, True])
 def test_no_deleted_key_returns_if_the_slot_moves_on_to_a_third_shard(system, fails):
     (_, owner), thirds, targets = system.shards
@@ -189,6 +190,7 @@ def add_a_shard(system):
     return shard
 
 
+@pytest.mark.release
 def test_the_target_takes_no_spared_slot_that_a_failed_shard_has_got_unheard(system):
     (_, owner), _, targets = system.shards
     primary, replica = add_a_shard(system)
@@ -234,6 +236,7 @@ def test_the_target_takes_a_spared_slot_that_the_source_has_given_up(system):
     assert not logged_at(target, REOPENED)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("remedy", ["the shard returns", "SETSLOT"])
 def test_a_spared_slot_waits_for_a_failed_shard_or_the_operator(system, remedy):
     failed, _ = add_a_shard(system)
@@ -252,6 +255,7 @@ def test_a_spared_slot_waits_for_a_failed_shard_or_the_operator(system, remedy):
     assert str(system.call(system.shards[1][0], "GET", KEY)) == f"MOVED {SLOT} {target.address}:{NODE_PORT}"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("event", ["nothing", "a restart", "a failover"])
 def test_no_deleted_key_returns_if_the_new_owner_knows_nothing_of_the_move(system, event):
     (_, owner), _, targets = system.shards

@@ -36,6 +36,7 @@ def test_it_becomes_a_replica_although_it_has_lost_its_state_file(simulate):
     assert target.claims(SLOT)
 
 
+@pytest.mark.release
 def test_a_replica_that_knows_no_owner_of_the_slot_stays_with_the_successor(simulate):
     system, source, (replica, successor), target = replace_source(simulate, 2)
     # The ledger of the replica keeps the only claim of the target out.
@@ -53,6 +54,7 @@ def test_a_replica_that_knows_no_owner_of_the_slot_stays_with_the_successor(simu
     assert successor.is_primary
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("is_on_at_promotion", [False, True])
 def test_a_successor_that_has_missed_a_move_begins_the_mode_after_it_has_heard_the_target(simulate, is_on_at_promotion):
     """Otherwise both shards would have the slot in their ledgers, and keep it against each other for ever."""
@@ -138,6 +140,7 @@ def test_a_replica_that_has_missed_a_move_and_a_failover_deletes_the_keys_when_i
     assert system.call(replica, "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("late", ["reply", "heartbeat"])
 @pytest.mark.parametrize("shards", [2, 3])
 def test_the_target_keeps_its_writes_against_a_successor_that_has_missed_the_move(simulate, shards, late):
@@ -199,6 +202,7 @@ def drain_unheard(simulate, ends):
     return system, source, replica, target
 
 
+@pytest.mark.release
 def test_the_target_also_keeps_the_last_slots_of_a_source(simulate):
     system, source, successor, target = drain_unheard(simulate, [])
     source.kill()
@@ -210,6 +214,7 @@ def test_the_target_also_keeps_the_last_slots_of_a_source(simulate):
     assert not successor.claims(SLOT)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("ends", [[], [SLOT]])
 def test_a_replica_that_has_followed_the_slots_can_replace_the_target(simulate, ends):
     system, source, replica, target = drain_unheard(simulate, ends)
@@ -223,6 +228,7 @@ def test_a_replica_that_has_followed_the_slots_can_replace_the_target(simulate, 
     assert not target.is_primary
 
 
+@pytest.mark.release
 def test_a_target_that_was_replaced_does_not_outdate_its_successor(simulate):
     system = simulate(Deployment(shards=3, mode="async"))
     source, successor = next(shard for shard in system.shards if shard[0].claims(SLOT))
@@ -249,6 +255,7 @@ def test_a_target_that_was_replaced_does_not_outdate_its_successor(simulate):
     assert heir.is_primary and not target.is_primary
 
 
+@pytest.mark.release
 def test_a_promoted_node_that_cannot_open_connections_to_other_shards_serves(simulate):
     system = simulate(Deployment(shards=3, mode="async"))
     primary, replica = next(shard for shard in system.shards if shard[0].claims(SLOT))
@@ -260,6 +267,7 @@ def test_a_promoted_node_that_cannot_open_connections_to_other_shards_serves(sim
     system.expect(lambda: served(replica) >> SLOT & 1, "the service of the replica")
 
 
+@pytest.mark.release
 def test_a_member_that_has_missed_a_move_does_not_take_the_slot_when_it_is_about_to_return(simulate):
     """It still sees the slot in its own shard, and must not mistake that for a claim at the end of the new import."""
     system = simulate(Deployment(shards=2))

@@ -57,6 +57,7 @@ def test_the_replica_keeps_its_writes_if_it_is_elected_in_the_epoch_of_setslot(s
     assert not target.is_primary
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("choose", [min, max], ids=["smaller ID", "greater ID"])
 def test_a_replaced_primary_does_not_win_with_the_epoch_of_its_last_import(simulate, choose):
     """Both claims are unconfirmed, because the only other primary is paused. The IDs must not decide."""
@@ -162,6 +163,7 @@ def test_the_target_keeps_its_writes_if_the_source_is_replaced_by_force_in_the_e
     assert system.call(owner, "GET", key) == (b"new" if is_acknowledged else b"moved")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("source_stays", [False, True], ids=["source replaced", "source stays"])
 def test_a_successor_that_was_down_during_a_move_key_by_key_takes_the_slot(simulate, source_stays):
     """The target has the greatest epoch, so its claim brings no new one. Only the source's shard has heard it."""

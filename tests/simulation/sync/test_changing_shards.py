@@ -25,6 +25,7 @@ def test_a_candidate_stays_in_its_shard(simulate, command):
     stage.check()
 
 
+@pytest.mark.release
 def test_a_member_leaves_only_while_it_follows_its_primary(simulate):
     system = simulate(Deployment(2))
     (primary, replica), (other, _) = system.shards
@@ -40,6 +41,7 @@ def test_a_member_leaves_only_while_it_follows_its_primary(simulate):
     run_until_info(system, other, sync_members="3")
 
 
+@pytest.mark.release
 def test_a_lost_voter_is_replaced_after_a_new_node_had_a_shard_of_its_own(simulate):
     system = simulate(Deployment(1))
     primary, node = system.nodes[0], system.add_node(system.shards[0])
@@ -63,6 +65,7 @@ def test_a_lost_voter_is_replaced_after_a_new_node_had_a_shard_of_its_own(simula
     assert any(voter.startswith(lost.state.my_id) for voter in other.state.votes[name].decided.voters)
 
 
+@pytest.mark.release
 def test_an_empty_node_at_the_address_of_the_target_does_not_decide_a_slot_move(simulate) -> None:
     """If the source took its answer for the target's, both shards would have the slot in their ledgers."""
     stage = Stage(simulate(cluster(2)))

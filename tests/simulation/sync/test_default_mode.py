@@ -101,6 +101,7 @@ def test_a_replica_without_an_append_only_file_says_why_it_is_no_member(simulate
     system.wait_until_whole()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("mode", ["sync", "async"])
 def test_a_new_shard_follows_its_cluster(simulate, mode):
     system = simulate(Deployment(1, mode=mode))

@@ -215,6 +215,7 @@ def test_a_filter_in_front_of_a_working_primary_costs_a_failover_but_no_write(st
     stage.check()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shards", [0, 1])
 @pytest.mark.parametrize(("up_ms", "down_ms"), [(30, 30), (300, 100)])
 def test_a_node_that_crashes_again_and_again_leaves_its_shard_working(simulate, shards, up_ms, down_ms) -> None:

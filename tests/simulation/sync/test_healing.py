@@ -22,6 +22,7 @@ def test_a_primary_knows_the_node_that_has_just_replaced_its_replica(simulate) -
     assert set(primary.state.nodes) == {node.state.myself.id for node in system.nodes}
 
 
+@pytest.mark.release
 def test_a_replica_joins_if_a_later_record_overtakes_the_handshake(simulate) -> None:
     stage = Stage(simulate(Deployment(replicas=2)))
     primary, replica, other = stage.system.nodes
@@ -41,6 +42,7 @@ def test_a_replica_joins_if_a_later_record_overtakes_the_handshake(simulate) -> 
     stage.check()
 
 
+@pytest.mark.release
 def test_a_replica_joins_if_its_primary_stops_loading_during_the_handshake(simulate) -> None:
     """With a password, a loading primary answers the first PING with NOAUTH, so the handshake goes on."""
     stage = Stage(simulate(Deployment(shipped="trivet configure --proxy")))

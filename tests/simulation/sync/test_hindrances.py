@@ -36,6 +36,7 @@ def test_ckquorum_names_the_right_that_a_sentinel_lacks(simulate, reconnects):
     assert system.call(sentinel, "SENTINEL", "CKQUORUM", GROUP).startswith(b"OK")
 
 
+@pytest.mark.release
 def test_the_primary_names_the_member_that_gets_a_tenth_of_the_time(simulate):
     system = simulate(Deployment(replicas=2))
     primary, _, slow = system.nodes
@@ -54,6 +55,7 @@ def test_the_primary_names_the_member_that_gets_a_tenth_of_the_time(simulate):
     assert run(5200, 0) == ""
 
 
+@pytest.mark.release
 def test_the_time_that_a_check_imposes_on_a_long_load_is_no_failure(simulate):
     system = simulate(Deployment())
     pipeline(system, system.nodes[0], *[("INCR", KEY)] * 4500)

@@ -51,6 +51,7 @@ def test_a_crash_after_a_failed_sync_counts_as_a_power_failure(stage: Stage) -> 
     stage.check()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("fault", "command"),
     [

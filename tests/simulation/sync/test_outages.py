@@ -59,6 +59,7 @@ FAULTS = {
 }
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shards", [0, 1])
 @pytest.mark.parametrize("fault", FAULTS)
 def test_writes_go_on_at_once(simulate, fault: str, shards: int) -> None:
@@ -73,6 +74,7 @@ def test_writes_go_on_at_once(simulate, fault: str, shards: int) -> None:
     assert count(stage, "has added a member") - additions == (fault == "handover")
 
 
+@pytest.mark.release
 def test_a_replica_leaves_before_its_final_snapshot(simulate) -> None:
     stage = Stage(simulate(Deployment()))
     writer = Caller(stage, "SET", "b", "1")
@@ -104,6 +106,7 @@ def test_a_primary_that_ends_gives_up_its_leases(simulate) -> None:
     stage.check()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("min_replicas", [0, 1])
 def test_a_member_may_restart_if_its_removal_would_help_no_client(simulate, min_replicas: int) -> None:
     stage = Stage(simulate(Deployment(settings={"min-replicas-to-write": min_replicas})))
@@ -129,6 +132,7 @@ def test_two_members_may_restart_if_only_one_can_be_spared(simulate) -> None:
     stage.expect(lambda: write.succeeded, "the reply", 10 * REPLY_MS)
 
 
+@pytest.mark.release
 def test_a_member_that_crashes_again_and_again_seldom_delays_writes(simulate) -> None:
     stage = Stage(simulate(Deployment()))
     writer = Caller(stage, "SET", "b", "1")
@@ -141,6 +145,7 @@ def test_a_member_that_crashes_again_and_again_seldom_delays_writes(simulate) ->
     stage.expect(lambda: stage.info(stage.primary)["sync_members"] == "2", "the member", 2 * REACTION_MS)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("has_write", [False, True])
 @pytest.mark.parametrize("shards", [0, 1])
 def test_a_busy_replica_grants_leases(simulate, shards: int, has_write: bool) -> None:
@@ -233,6 +238,7 @@ def test_a_distant_member_grants_longer_leases(simulate) -> None:
     stage.expect(stage.primary.server.held_replies.has_leases, "a lease", DOWN_AFTER_MS)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shards", [0, 1])
 def test_an_idle_primary_asks_for_a_lease_once_a_second(simulate, shards: int) -> None:
     stage = Stage(simulate(Deployment(shards)))
@@ -257,6 +263,7 @@ def test_an_idle_primary_removes_a_silent_member(simulate) -> None:
     assert stage.info(stage.primary)["sync_members"] == "1"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("sync_ms", [95, 150])
 def test_a_slow_disk_of_the_primary_is_not_blamed_on_a_member(simulate, sync_ms: int) -> None:
     stage = Stage(simulate(Deployment(appendfsync="always")))

@@ -14,6 +14,7 @@ from trivet_wire.connection import encode_request
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.release
 def test_a_member_neither_requests_nor_counts_votes_of_the_cluster(simulate) -> None:
     stage = Stage(simulate(cluster(3)))
     replica = stage.replica
@@ -40,6 +41,7 @@ def test_the_cluster_elects_no_replica_that_is_unaware_of_the_record(simulate) -
     assert not replica.is_primary
 
 
+@pytest.mark.release
 def test_the_primary_of_the_record_outdates_a_claim_with_a_greater_epoch(simulate) -> None:
     stage = Stage(simulate(cluster(2)))
     former, successor = stage.primary, stage.replica
@@ -97,6 +99,7 @@ def with_a_mere_follower(simulate) -> Stage:
     return stage
 
 
+@pytest.mark.release
 def test_sentinels_select_no_replica_that_is_no_member(with_a_mere_follower: Stage) -> None:
     """An old server would obey them."""
     stage = with_a_mere_follower
@@ -122,6 +125,7 @@ def test_a_held_write_gets_no_reply_with_fewer_copies_than_min_replicas_to_write
     assert system.info(primary)["sync_members"] == "1"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("shards", [0, 1])
 def test_a_planned_handover_logs_no_loss(simulate, shards: int) -> None:
     stage = Stage(simulate(Deployment(shards, replicas=2, settings={"shutdown-on-sigterm": "failover"})))

@@ -49,6 +49,7 @@ def check_one_owner(system):
     assert system.call(owner, "GET", KEY) == b"old"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("restarts", [False, True], ids=["takes the slot back", "restarts"])
 def test_a_source_waits_for_a_failed_target_that_has_the_slot_in_its_ledger(simulate, restarts):
     """Otherwise both shards would keep the slot against each other for ever, and acknowledge writes to it."""
@@ -94,6 +95,7 @@ def test_a_source_waits_for_a_failed_target_that_had_no_slots_until_it_is_forgot
     run_until_info(system, source, sync_members="2")
 
 
+@pytest.mark.release
 def test_no_slot_is_handed_over_while_the_sentinels_vote_on_the_first_configuration(simulate):
     """After a crash, the source would find that configuration decided, and begin a ledger with the moved slot."""
     system, source, target = with_synchronous_target(simulate)
@@ -113,6 +115,7 @@ def test_no_slot_is_handed_over_while_the_sentinels_vote_on_the_first_configurat
     assert not any(logged_at(node, "Another node claims slots") for node in system.nodes)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("is_named", [False, True], ids=["replica without a mode", "replica with async"])
 def test_the_primary_fails_when_the_first_configuration_may_be_decided(simulate, is_named):
     """A later vote finds that version, and goes back to the data of the former primary."""

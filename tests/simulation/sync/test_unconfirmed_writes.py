@@ -167,6 +167,7 @@ def lose_power_while_only_the_replica_has_synced(stage):
     stage.primary.storage.sync_ms = 0
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("replica_returns", [True, False])
 def test_a_power_failure_of_the_primary_during_its_sync_loses_nothing(simulate, replica_returns):
     stage = Stage(simulate(DURABLE))
@@ -179,6 +180,7 @@ def test_a_power_failure_of_the_primary_during_its_sync_loses_nothing(simulate, 
     stage.check()
 
 
+@pytest.mark.release
 @pytest.mark.xfail(strict=True, reason="after its restart, no node knows that the write was never acknowledged")
 def test_a_power_failure_of_both_nodes_during_a_sync_causes_no_warning(simulate):
     stage = Stage(simulate(DURABLE))
@@ -213,6 +215,7 @@ def test_a_primary_whose_disk_hangs_is_replaced(simulate):
     stage.check()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("replica", ["has priority 0", "restarts too", "restarts after its removal"])
 def test_a_kill_during_the_sync_sets_no_data_aside(simulate, replica):
     stage = Stage(simulate(DURABLE))
