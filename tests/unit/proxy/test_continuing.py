@@ -205,7 +205,7 @@ def test_a_break_does_not_make_the_scripts_of_eval_permanent():
     assert [shared.is_loaded(sha) for sha in shared.shas()] == [False]
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_break_while_the_proxy_loads_scripts_gives_the_client_no_reply_of_that():
     for budget in range(1, 600, 7):
         scene = Scene()

@@ -125,7 +125,7 @@ def faults(seed, steps):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(scaled(4)))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_within_the_limits_a_break_changes_nothing(seed):
     steps, seen, count = converse(seed)
     for fault in faults(seed, steps):

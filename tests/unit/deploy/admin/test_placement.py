@@ -18,7 +18,7 @@ SIX = ("a1", "a2", "b1", "b2", "c1", "c2")
 UNEVEN = ("a1", "a2", "a3", "b1", "b2", "c1")
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize("nodes", [SIX, UNEVEN])
 def test_each_order_of_six_nodes_on_three_hosts_ends_apart(nodes: tuple[str, ...]) -> None:
     for order in permutations(nodes):

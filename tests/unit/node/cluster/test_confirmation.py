@@ -151,7 +151,7 @@ def large():
     return cluster
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_slow_answers_do_not_multiply_the_requests_of_a_large_cluster(large) -> None:
     for node in large.nodes:
         node.pause()

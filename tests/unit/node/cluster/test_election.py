@@ -81,7 +81,7 @@ def delay_ms(cluster: MachineCluster, replica: MachineNode) -> int:
     return state.candidacy.request_at_ms - state.primary_of(state.myself).failed_since_ms
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize(("shards", "replicas", "dead"), [(3, 1, 1), (3, 2, 1), (5, 1, 2)])
 def test_only_a_replica_with_a_rival_waits_for_a_random_time(shards: int, replicas: int, dead: int) -> None:
     delays_ms = set()

@@ -52,7 +52,7 @@ class ReplicaModel(Peer):
             self.owners[sender.slots] = max(claim, self.owners.get(sender.slots, claim))
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_all_nodes_hear_of_a_failover() -> None:
     cluster = MachineCluster(0, no_failover=False)
     cluster.options.node_timeout_ms = NODE_TIMEOUT_MS

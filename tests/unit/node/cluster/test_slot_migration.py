@@ -201,7 +201,7 @@ def test_a_replica_drops_the_moved_keys_when_it_is_promoted(bus: Bus, has_link: 
     assert replica.database.find(KEPT_KEY) == b"old"
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize("steps", range(STEPS))
 @pytest.mark.parametrize("step_ms", [-3_600_000, 3_600_000])
 def test_a_migration_succeeds_although_the_clock_is_set(bus: Bus, steps: int, step_ms: int) -> None:

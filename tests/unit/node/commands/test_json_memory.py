@@ -46,7 +46,7 @@ def traced(action):
         tracemalloc.stop()
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize("length", [2000, 20_000], ids=["text", "tree"])
 @pytest.mark.parametrize("last", "xé€😀", ids=["ascii", "latin", "euro", "emoji"])
 def test_a_document_is_counted_as_it_is_allocated(last, length):
@@ -104,7 +104,7 @@ def test_a_huge_value_is_refused_before_its_tree_is_built(line):
     assert peak < 45_000_000
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_many_values_are_refused_before_all_are_parsed():
     node, replies = limited_node(), []
     request = ["JSON.ARRAPPEND", "k", "$.l", *[nested(200_000)] * 200]

@@ -61,7 +61,7 @@ def contents(node: TestNode) -> dict[bytes, object]:
     return found
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.interpreted
 @pytest.mark.parametrize(
     "shape",
@@ -101,7 +101,7 @@ def test_a_string_stays_whole_if_its_compressor_is_used_during_a_report() -> Non
     assert lzf.decompress(compressed, len(text)) == text
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.interpreted
 @pytest.mark.parametrize("shape", ["stream, consumers", "stream, groups"])
 def test_the_work_of_writing_groups_is_linear(shape: str) -> None:

@@ -60,6 +60,7 @@ def test_a_script_that_needs_too_much_fails_and_its_memory_is_freed(node, body, 
     assert node.call("EVAL", "return {redis.call('PING').ok}", 0) == [b"PONG"]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("setting", ["'count'", "'stop'", "'setpause', 1e5", "'setstepmul', 1"])
 @pytest.mark.parametrize(("count", "garbage"), [(500_000, "{i}"), (20_000, "('x'):rep(1000) .. i"), (300, "s .. i")])
 def test_garbage_does_not_count(node, setting, count, garbage):

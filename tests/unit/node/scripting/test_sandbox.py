@@ -247,6 +247,7 @@ def test_strings_are_any_bytes(node: TestNode) -> None:
     assert node.call("EVAL", "return cmsgpack.unpack(cmsgpack.pack(ARGV[1])) == ARGV[1]", 0, data) == 1
 
 
+@pytest.mark.release
 def test_scripts_leave_no_garbage_behind(node: TestNode) -> None:
     script = "local t = {} for i = 1, 1000 do t[i] = {i, tostring(i)} end redis.call('SET', 'k', 'v') return #t"
     used = []

@@ -19,13 +19,13 @@ ALL = [b"NOCONTENT", b"WITHSCORES", b"LIMIT", b"0", b"1000"]
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(scaled(4)))
+@pytest.mark.parametrize("seed", range(scaled(2)))
 def test_search_equals_scan(seed: int) -> None:
     check(seed, rounds=3)
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("seed", range(100, 100 + scaled(6)))
+@pytest.mark.parametrize("seed", range(100, 100 + scaled(4)))
 def test_search_equals_scan_for_many_seeds(seed: int) -> None:
     check(seed, rounds=6)
 

@@ -66,7 +66,7 @@ def test_numbers_in_many_blocks(spread: int) -> None:
                 assert search(index, f"@n:[{low} {high}]", *options) == [len(keys), *keys[400:409]]
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize(("metric", "offset"), [("L2", 0), ("L2", 1000), ("IP", 0), ("COSINE", 0), ("COSINE", 1000)])
 def test_vectors_in_many_blocks_are_exact_even_if_the_estimates_are_not(metric: str, offset: int) -> None:
     """A block has 256 of these vectors. With an offset, they differ by less than the rounding of a product."""

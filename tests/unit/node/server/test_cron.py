@@ -30,6 +30,7 @@ def node_with_large_value(kind: str) -> TestNode:
     return node
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("kind", ["set", "list", "hash", "zset", "stream"])
 @pytest.mark.parametrize("command", _DELETIONS)
 def test_a_tick_frees_only_some_parts_of_a_large_value(kind: str, command: str) -> None:

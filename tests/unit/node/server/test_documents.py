@@ -154,7 +154,7 @@ def test_a_growing_document_evicts_other_keys_or_is_refused(node):
     assert node.run("JSON.SET victim $ {}") == b"OK"
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize("line", ["UNLINK k", "FLUSHALL ASYNC", "JSON.DEL k", "JSON.SET k $ 1"])
 @pytest.mark.parametrize("shape", [lambda items: {"a": [{"b": items}]}, lambda items: {x["name"]: x for x in items}])
 def test_a_large_tree_is_freed_in_steps(line, shape):

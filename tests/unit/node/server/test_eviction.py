@@ -172,6 +172,7 @@ def test_tables_stay_small_while_new_keys_replace_old_ones() -> None:
     assert node.database.table.overhead_bytes() < 75 * node.database.size
 
 
+@pytest.mark.release
 def test_pending_entries_of_consumer_groups_count() -> None:
     node = node_with("noeviction", 20_000_000)
     for _ in range(20):

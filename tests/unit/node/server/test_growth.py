@@ -86,6 +86,7 @@ def test_clients_with_different_demands_are_served_in_the_order_of_their_arrival
     assert [words[2] for words in node.take_stream() if words[0] == b"XCLAIM"] == [b"a", b"b", b"b", b"a"]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     "request_",
     [
@@ -236,6 +237,7 @@ def test_info_does_not_read_the_keys_without_an_expiry_time():
     assert_constant(prepare, 2500, 7500)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("expiring", [20, 60])
 @pytest.mark.parametrize("policy", ["volatile-lru", "volatile-ttl", "volatile-random"])
 def test_eviction_does_not_read_the_keys_without_an_expiry_time(policy, expiring):

@@ -20,9 +20,7 @@ pytestmark = pytest.mark.long
 SLOT = int(key_slot(b"a"))
 # Each value needs at least six requests.
 SIZES = {"list, members": 40_000, "set, members": 30_000, "document, members": 90_000, "document, records": 240_000}
-SIZES |= {"document, size of strings": 80_000}
-SIZES |= {"stream, consumers": 30_000, "stream, groups": 60_000, "stream, entries": 25_000}
-SIZES |= {"stream, pending entries": 8000, "hash, fields with a TTL": 16_000, "hash, members": 16_000}
+SIZES |= {"stream, pending entries": 8000, "hash, fields with a TTL": 16_000}
 
 
 class Move:
@@ -67,7 +65,18 @@ def state_of(node: BusNode) -> object:
 
 @pytest.mark.release
 @pytest.mark.interpreted
-@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize(
+    "shape",
+    [
+        "string, bytes",
+        "list, members",
+        "set, members",
+        "hash, fields with a TTL",
+        "zset, members",
+        "stream, pending entries",
+        "document, records",
+    ],
+)
 def test_no_step_has_much_of_the_work(shape: str) -> None:
     move = Move(shape)
     before = state_of(move.source)

@@ -61,7 +61,7 @@ def test_cycles_are_deleted() -> None:
     assert older() is None
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize("per_second", [1_000, 100_000])
 def test_many_new_objects_are_not_examined(per_second: int) -> None:
     garbage = GarbageCollector()
@@ -100,7 +100,7 @@ def test_the_new_segments_of_a_growing_key_table_are_not_examined(followed: list
     assert sum(1 for _ in table.items()) == 60_000
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize("kind", [list, tuple, set, deque, dict.fromkeys])
 @pytest.mark.parametrize("collect", [GarbageCollector().collect_new, empty_free_lists])
 def test_a_large_container_is_not_examined_and_still_frees_its_members(

@@ -24,7 +24,7 @@ def _texts(seed: int) -> list[bytes | bytearray]:
     return texts
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_ranges_are_counted_and_searched_bit_by_bit() -> None:
     rng = random.Random(1)
     for text in _texts(2):
@@ -56,7 +56,7 @@ def test_strings_are_combined_as_if_zeros_followed(operation: int, function: Cal
         assert bitmaps.combine(operation, chosen) == expected.to_bytes(length, "big")
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_not_turns_every_bit() -> None:
     for text in _texts(5):
         assert _bits(bitmaps.combine(bitmaps.NOT, [text])) == [1 - bit for bit in _bits(text)]

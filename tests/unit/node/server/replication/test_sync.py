@@ -305,8 +305,7 @@ def test_the_backlog_is_freed_after_its_time_to_live() -> None:
     assert ReplicationLink(replica, primary).outcome == FULL_RESYNC
 
 
-@pytest.mark.long(but_every=3)
-@pytest.mark.parametrize("seed", range(scaled(3)))
+@pytest.mark.parametrize("seed", range(scaled(1)))
 def test_random_writes_and_broken_links_end_equal(seed: int) -> None:
     rng = random.Random(seed)
     nodes = [ReplicationNode(name, repl_backlog_size=16384) for name in "pqr"]

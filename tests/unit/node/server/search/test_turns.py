@@ -193,7 +193,7 @@ def test_a_query_counts_once_and_keeps_the_order_of_its_pipeline(shared):
     assert shared.first.info("commandstats")["cmdstat_ft.aggregate"].startswith("calls=1,")
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize("count", ["FT.AGGREGATE docs * LOAD 1 n LIMIT 0 0", "FT.SEARCH docs * LIMIT 0 1 NOCONTENT"])
 def test_a_query_follows_changes_of_its_rights_and_of_its_index(count):
     node = filled()
