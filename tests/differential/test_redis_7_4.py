@@ -310,6 +310,7 @@ def test_a_loading_node_tells_its_slots(clusters):
         wait_until(lambda server=server: b"state:ok" in server.call("CLUSTER", "INFO"), 20, "the node serves")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("seed", range(4))
 def test_the_lag_of_a_group(pair, seed):
     random = Random(seed)
