@@ -17,6 +17,7 @@ import sys
 import tomllib
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from contextlib import suppress
 from glob import glob
 from pathlib import Path
 
@@ -171,6 +172,9 @@ class CompiledBuild(build_ext):
 
     def build_extensions(self) -> None:
         self._library, *self._importers = self.extensions
+        # What an earlier build has left would get into the wheel, and hide a module that is now interpreted.
+        for stale in Path(self.build_lib).rglob("*.so"):
+            stale.unlink()
         self._units = list(write_units(self._library, Path(self.build_temp, "units")))
         gcc = gcc_version(self.compiler.compiler_so)
         if gcc:
@@ -277,6 +281,9 @@ def count_compilers() -> int:
     """Return how many compilers can run at once."""
     processors = len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
     memory_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    # A container can have a lower limit. Without one, the file says "max".
+    with suppress(OSError, ValueError):
+        memory_bytes = min(memory_bytes, int(Path("/sys/fs/cgroup/memory.max").read_text()))
     return max(1, min(processors, memory_bytes // MEMORY_FOR_EACH_COMPILER_BYTES))
 
 
@@ -328,7 +335,7 @@ def main() -> None:
         install_requires=dependencies,
         setup_requires=extras["compile"] + for_training if IS_COMPILED else [],
         ext_modules=extensions() if IS_COMPILED and is_building else [],
-        cmdclass={"build_ext": CompiledBuild},
+        cmdclass={"build_ext": CompiledBuild} if IS_COMPILED else {},
         options={"build": {"build_base": str(TUNING)} if IS_TUNED else {}},
     )
 

@@ -60,10 +60,13 @@ print(*settings["tool"]["trivet"]["dependencies"], *extras["bounds"], *extras["s
 export PIP_COMPILE=0
 "$python" -m pip wheel --quiet --use-pep517 --wheel-dir $wheels $requirements pip &
 dependencies=$!
+# A job in the background ignores Ctrl-C.
+trap 'kill $dependencies; exit 130' INT
 status=0
 TRIVET_COMPILED=1 "$python" -m pip wheel --quiet --no-deps --wheel-dir $wheels . || status=$?
 kill $progress
 wait $dependencies || status=$?
+trap - INT
 [ $status = 0 ] || exit $status
 echo "Compiled in $(($(date +%s) - started)) seconds: $(ls $wheels/trivet-*.whl)"
 if "$python" -m zipfile --list $wheels/trivet-*.whl | grep -F trivet_wire/tuned.txt >/dev/null; then

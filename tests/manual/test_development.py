@@ -37,7 +37,7 @@ def test_more_random_cases(in_clone):
     [block] = examples("docs/development.md", "sh", "Tests")
     commands, histories, recipes = block.splitlines()
     assert " 0 sequences differ" in in_clone(replaced(commands, "1000-2000", "1000-1001"))
-    assert "= 2 passed" in in_clone(replaced(histories, "=1000", "=2"), only="test_no_history_changes_the_data")
+    assert "= 6 passed" in in_clone(replaced(histories, "=200", "=2"), only="test_no_history_changes_the_data")
     assert "= 1 passed" in in_clone(replaced(recipes, "seeds 100", "seeds 1"), only="test_with_one_server")
 
 

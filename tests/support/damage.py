@@ -15,10 +15,6 @@ from tests.support.tools import newer_server
 
 # The keys `a` and `c` are in the other two shards.
 KEY: Final = b"{broken}1"
-SERVERS: Final = ("redis", "valkey")
-# The names of the methods after which the cluster still serves all slots, and of those after which it does not.
-SURVIVED: Final = ("empty_replica", "replace_primary", "pause_replica", "shake_hands", "open_slot")
-FATAL: Final = ("kill_primary", "empty_primary", "pause_primary")
 _NODE_TIMEOUT_MS: Final = 3000
 _PATIENCE_S: Final = 60.0
 

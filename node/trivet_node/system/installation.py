@@ -33,7 +33,7 @@ def compile_command(origin: dict[str, Any], installer: str, python: str, bounds:
     """
     if installer == "docker":
         # deploy/image/install.sh names this installer. After the build alone, Compose still runs the image in .env.
-        return "TRIVET_IMAGE=trivet:latest docker-compose build  # then see docs/containers.md#switch-the-image"
+        return "TRIVET_IMAGE=trivet:latest docker compose build  # then see docs/containers.md#switch-the-image"
     if origin.get("dir_info", {}).get("editable"):
         # Compiled modules would hide later changes of the source, so they get an environment of their own.
         folder = _source(origin)

@@ -8,7 +8,7 @@ import pytest
 from tests.support.pytest_project import PytestProject
 from tests.support.without_linux import WITHOUT_LINUX
 
-pytestmark = pytest.mark.release
+pytestmark = pytest.mark.long
 
 NODE_TESTS = """
 import os, select, socket, time

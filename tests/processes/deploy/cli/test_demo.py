@@ -2,9 +2,12 @@
 
 import re
 import subprocess
+import sys
+from xml.etree import ElementTree
 
 import pytest
 
+from tests.support.manual import ROOT
 from tests.support.processes import TRIVET
 
 pytestmark = pytest.mark.long
@@ -18,7 +21,6 @@ def run_demo(*options):
     return done
 
 
-@pytest.mark.release
 def test_the_demo_heals_and_says_so() -> None:
     done = run_demo("--no-sync")
     assert "HEALED: all 16384 slots serve again" in done.stdout
@@ -38,3 +40,24 @@ def test_by_default_no_operation_fails_and_the_count_is_exact() -> None:
     assert "+switch-master" in done.stdout
     assert re.search(r"operations that failed +0\n", done.stdout), done.stdout
     assert re.search(r"increments that the counters show +(\d{3,}) of \1\n", done.stdout), done.stdout
+
+
+def lines_without_numbers(picture):
+    rows = {}
+    for text in ElementTree.parse(picture).iterfind(".//{*}text"):
+        rows[text.get("y")] = rows.get(text.get("y"), "") + text.text
+    return {" ".join(re.sub(r"\d+", "", row).split()) for row in rows.values()}
+
+
+@pytest.mark.release
+def test_the_picture_of_the_readme_shows_the_current_demo(tmp_path):
+    drawn, committed = tmp_path / "demo.svg", ROOT / "docs/demo.svg"
+    subprocess.run([sys.executable, ROOT / "docs/tools/demo_picture.py", drawn], check=True, timeout=300)
+    # Events and errors differ from run to run.
+    fixed = {line for line in lines_without_numbers(committed) if not line.startswith((". s ", "x "))}
+    assert "HEALED: all slots serve again" in fixed
+    assert fixed - lines_without_numbers(drawn) == set(), "run `make picture`"
+    for picture in (drawn, committed):
+        assert re.findall(r"[\w:]*/[\w/.]{4,}", re.sub(r"</\w+>", "", picture.read_text())) == [
+            "http://www.w3.org/2000/svg"
+        ]

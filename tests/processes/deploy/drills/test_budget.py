@@ -1,4 +1,4 @@
-"""Probes in real drills of a web service."""
+"""Probes and load in real drills of a web service."""
 
 import json
 import shlex
@@ -13,6 +13,18 @@ pytestmark = pytest.mark.release
 
 APPLICATIONS = Path(__file__).with_name("applications")
 FAULTS = ("endpoint-resets", "endpoint-refuses", "endpoint-silent", "endpoint-read-only")
+# It counts its failed requests, and ends with status 1 if there were any.
+LOAD = """
+import os, signal, sys, time, urllib.request
+errors = 0
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(errors > 0))
+while True:
+    try:
+        urllib.request.urlopen(f"http://127.0.0.1:{os.environ['PORT']}/account").close()
+    except OSError:
+        errors += 1
+    time.sleep(0.05)
+"""
 
 
 def drill(bug, options, directory):
@@ -37,6 +49,13 @@ def test_the_standard_drill_adapts_to_a_rate_limit(tmp_path):
     assert account["during"]["errors"], output
     assert ", endpoint-resets: passed (" in output
     assert "begins again with --probe-rate" in " ".join(output.split())
+
+
+def test_the_status_of_the_load_counts(tmp_path):
+    load = shlex.join(["--load", shlex.join(["python", "-c", LOAD])])
+    status, report, output = drill("sound", f"{standard('endpoint-resets')} {load}", tmp_path)
+    failures = ["the load ended with status 1 when the drill stopped it"]
+    assert (status, report["application"]["failures"]) == (1, failures), output
 
 
 def test_with_a_named_scenario_the_allowed_errors_are_those_of_one_caller(tmp_path):
