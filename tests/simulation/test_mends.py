@@ -21,9 +21,12 @@ KNOWN_SEEDS = {
     "consumer groups": 11,
     "the stream before replies": 1,
     "a replica in its first copy": 3408,
+    "a replica that has restarted": 1122,
     "a blocked bus port": 2073,
     "an empty primary in a cluster": 555,
     "an empty primary without a cluster": 321,
+    "a slow copy after a restart": 4002,
+    "SENTINEL FAILOVER during FAILOVER": 9051,
     "a full disk without sentinels": 102,
     "a replica that has missed the successor": 870,
 }
