@@ -11,6 +11,7 @@ FORM = "trivet-entrypoint form node-1:6379"
 WATCH = "trivet form --watch node-1:6379"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("directory", [".", "deploy/proxy", "examples/compose"])
 def test_the_services_suit_podman(directory):
     yaml = pytest.importorskip("yaml")

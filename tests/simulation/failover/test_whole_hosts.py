@@ -4,7 +4,7 @@ import pytest
 
 from trivet_deploy.internal.selftest.system import GROUP, Deployment
 
-pytestmark = pytest.mark.release
+pytestmark = pytest.mark.long
 
 # One key of each shard.
 KEYS = ("b", "c", "a")

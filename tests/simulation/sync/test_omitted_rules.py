@@ -198,7 +198,6 @@ def play(stage: Stage, rule: Rule) -> None:
 
 
 # Some rules share a scenario.
-@pytest.mark.release
 @pytest.mark.parametrize(
     "name", list({(rule.scenario, str(rule.shape)): name for name, rule in RULES.items()}.values())
 )
