@@ -89,9 +89,8 @@ def pytest_make_collect_report(collector: pytest.Collector):
         return (yield)
 
 
-def _is_chosen(item: pytest.Item, stage: str | None, area: str | None) -> bool:
+def _is_chosen(item: pytest.Item, traits: set[str], stage: str | None, area: str | None) -> bool:
     path = _name_of(item.path)
-    traits = {marker.name for marker in item.iter_markers()} | ({"time_limit"} & set(item.fixturenames))
     if (latest := item.config.getoption("up_to", None)) and tiers.TIERS.index(item.tier) > tiers.TIERS.index(latest):
         return False
     if area and not tiers.is_in_area(area, path, item.originalname):
@@ -106,13 +105,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     stage, area = config.getoption("stage", None), config.getoption("area", None)
     ranks = {}
     for item in items:
-        path = _name_of(item.path)
-        item.tier = tiers.tier_of({marker.name for marker in item.iter_markers()})
+        path, traits = _name_of(item.path), tiers.traits_of(item)
+        item.tier = tiers.tier_of(traits)
         if item.tier != "quick" and path.startswith(_BESIDE_REDIS):
             item.add_marker(pytest.mark.needs("redis-server"))
         if path.startswith(_WITH_WHOLE_PATH):
             item.add_marker("whole_path")
-        if _is_chosen(item, stage, area):
+        if _is_chosen(item, traits, stage, area):
             ranks[item] = next(rank for rank, folder in enumerate((*_FIRST_FOLDERS, "")) if path.startswith(folder))
     if stage and config.option.resume:
         # The tests of a file can share servers, so a file is repeated whole.

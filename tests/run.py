@@ -47,6 +47,7 @@ WHEELS = ROOT / "build/wheels"
 COMPILE = ROOT / "deploy/compiled.sh"
 IN_CI = os.environ.get("CI") == "true"
 PACKAGES = ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_proxy", "trivet_client", "trivet_deploy")
+MYPY_PACKAGES = [f"--package={package}" for package in PACKAGES]
 # The code of processes, real disks, drills and seeds. Windows imports some of it, but does not call what needs Unix.
 NOT_FOR_WINDOWS = (
     r"trivet_(node|sentinel|proxy)/system/",
@@ -75,12 +76,12 @@ PYTEST = ("-m", "pytest", "-q", *PLUGINS, "--durations=10")
 TIERS = {
     "quick": ("quick",),
     "long": ("lint", "long-interpreted", "site", "long-compiled", "long-alone", "endurance"),
-    "release": ("release-interpreted", "release-compiled", "release-alone"),
+    "release": ("other-systems", "release-interpreted", "release-compiled", "release-alone"),
 }
 # These belong to no tier. `area` runs the quick and long tests of an area in one call, and builds nothing.
 FURTHER_STAGES = ("area", "fuzz", "soak", "crashes", "bench")
 NEEDING_BUILD = ("-compiled", "-alone", "endurance", "soak", "crashes", "bench")
-# On two processors of 2 GHz.
+# On two processors.
 BUDGETS_S = {"quick": 4 * 60, "long": 21 * 60, "release": 45 * 60}
 NO_TESTS_STATUS = 5
 
@@ -252,6 +253,8 @@ def run_stage(run: Run, stage: str, options: argparse.Namespace) -> None:
     # An old Python could not read a `match`, and so would not get as far as the advice at the top.
     if stage == "lint":
         lint(run)
+    elif stage == "other-systems":
+        check_other_systems(run)
     elif stage == "site":
         site(run)
     elif stage == "endurance":
@@ -358,14 +361,17 @@ def lint(run: Run) -> None:
     run.step("ruff check", BIN / "ruff", "check", ".")
     # mypyc can be writing to the default cache meanwhile.
     mypy = (BIN / "mypy", "--cache-dir=.mypy_cache/lint")
-    packages = [f"--package={package}" for package in PACKAGES]
-    run.step("mypy --strict", *mypy, *packages)
+    run.step("mypy --strict", *mypy, *MYPY_PACKAGES)
+    run.step("types of the client's results", *mypy, "tests/client/commands/typed_calls.py")
+    run.step("layers", BIN / "lint-imports")
+
+
+def check_other_systems(run: Run) -> None:
+    """Check the types as macOS and Windows have them."""
     portable = ["--follow-imports=silent", *(f"--exclude={pattern}" for pattern in NOT_FOR_WINDOWS)]
     for system, options in (("darwin", []), ("win32", portable)):
         other = (f"--platform={system}", "--always-true=IS_PORTABLE", f"--cache-dir=.mypy_cache/{system}")
-        run.step(f"mypy for {system}", BIN / "mypy", *other, *options, *packages)
-    run.step("types of the client's results", *mypy, "tests/client/commands/typed_calls.py")
-    run.step("layers", BIN / "lint-imports")
+        run.step(f"mypy for {system}", BIN / "mypy", *other, *options, *MYPY_PACKAGES)
 
 
 def packages_of(extra: str) -> Iterator[str]:

@@ -19,14 +19,12 @@ TESTS = Path(__file__).parent
 FILES = sorted(path.relative_to(TESTS).as_posix() for path in TESTS.rglob("test_*.py"))
 COLLECT = """
 import json, sys, pytest
+from tests.tiers import traits_of
 
 class Listing:
     def pytest_collection_finish(self, session):
         with open(sys.argv[1], "w") as file:
-            json.dump({item.nodeid: traits_of(item) for item in session.items}, file)
-
-def traits_of(item):
-    return [*({"time_limit"} & set(item.fixturenames)), *(marker.name for marker in item.iter_markers())]
+            json.dump({item.nodeid: list(traits_of(item)) for item in session.items}, file)
 
 sys.exit(pytest.main(["--collect-only", "-qqq"], [Listing()]))
 """

@@ -24,12 +24,17 @@ COMPILED: Final = (
 )
 
 
-def tier_of(markers: Set[str]) -> str:
-    return "release" if "release" in markers else "long" if "long" in markers else "quick"
+def traits_of(item) -> set[str]:
+    """Return what decides the stages of a collected test: the names of its markers, and the fixture `time_limit`."""
+    return {marker.name for marker in item.iter_markers()} | ({"time_limit"} & set(item.fixturenames))
+
+
+def tier_of(traits: Set[str]) -> str:
+    return "release" if "release" in traits else "long" if "long" in traits else "quick"
 
 
 def stages_of(path: str, traits: Set[str]) -> set[str]:
-    """Return the stages that run a test. `traits` are the names of its markers and fixtures."""
+    """Return the stages that run a test."""
     can_compile = path.startswith(COMPILED) and "interpreted" not in traits
     way = "alone" if "alone" in traits else "compiled" if can_compile else "interpreted"
     tier = tier_of(traits)
