@@ -49,7 +49,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     for tier in tiers.TIERS[1:]:
         config.addinivalue_line("markers", f"{tier}: the test runs in the {tier} tier")
-    config.addinivalue_line("markers", "alone: no other test runs meanwhile, and the image is built before")
+    config.addinivalue_line("markers", "alone: the test is for a release, and no other test runs meanwhile")
     config.addinivalue_line("markers", "interpreted: it replaces functions or tests only interpreted code")
     # With the default of 700 objects, the garbage collector takes 7% of the time.
     gc.set_threshold(10_000, 5, 5)
@@ -97,7 +97,7 @@ def _is_chosen(item: pytest.Item, traits: set[str], stage: str | None, area: str
         return False
     if stage:
         return stage in tiers.stages_of(path, traits)
-    return not area or (item.tier in ("quick", "long") and "alone" not in traits)
+    return not area or (item.tier in ("quick", "long") and not path.startswith(tiers.CONTAINERS))
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

@@ -6,7 +6,7 @@
     ... --resume                      only the stages that have failed or not run
 
 It uses the Python of .venv, which has Trivet interpreted and editable. Another Python first creates .venv. If a stage
-needs the compiled build, Trivet is compiled into .venv-compiled while the other stages run.
+needs the compiled build, Trivet is compiled into .venv-compiled while lint and the site are checked.
 
 If a program is missing, such as Docker, the tests that need it are skipped, and the summary names them. With CI=true
 that is a failure. tests/support/tools.py unpacks Redis 7.0 into the clone if the machine has none or another one.
@@ -66,7 +66,7 @@ PIP_INSTALL = ("install", "--quiet", "--no-compile")
 PROCESSORS = min(len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1, 8)
 # Tests of later tiers wait more for servers. Too many workers cost time, because each collects all tests, and its
 # servers also use the processor while they idle.
-WORKERS_PER_PROCESSOR = {"quick": 1, "long": 1.5, "area": 2, "release": 2}
+WORKERS_PER_PROCESSOR = {"quick": 1, "long": 1.5, "area": 2, "release": 1.5}
 # The tests of a file stay together, because they share servers, in the order of tests/conftest.py.
 BY_FILE = ("--dist=loadfile", "--no-loadscope-reorder")
 # If pytest finds its plugins itself, it rewrites the assertions in all modules of their packages, Trivet's included.
@@ -75,12 +75,12 @@ PYTEST = ("-m", "pytest", "-q", *PLUGINS, "--durations=10")
 # The stages of each tier.
 TIERS = {
     "quick": ("quick",),
-    "long": ("lint", "long-interpreted", "site", "long-compiled", "long-alone", "endurance"),
-    "release": ("other-systems", "release-interpreted", "release-compiled", "release-alone"),
+    "long": ("lint", "site", "long-containers", "long-interpreted", "long-compiled", "endurance"),
+    "release": ("other-systems", "release-containers", "release-interpreted", "release-compiled", "release-alone"),
 }
 # These belong to no tier. `area` runs the quick and long tests of an area in one call, and builds nothing.
 FURTHER_STAGES = ("area", "fuzz", "soak", "crashes", "bench")
-NEEDING_BUILD = ("-compiled", "-alone", "endurance", "soak", "crashes", "bench")
+NEEDING_BUILD = ("-compiled", "-containers", "endurance", "soak", "crashes", "bench")
 # On two processors.
 BUDGETS_S = {"quick": 4 * 60, "long": 21 * 60, "release": 45 * 60}
 NO_TESTS_STATUS = 5
@@ -137,7 +137,7 @@ class Run:
             finally:
                 other.stop()
             output.seek(0)
-            print(output.read(), flush=True)
+            print(output.read(), end="", flush=True)
         self.results += [each._replace(name=each.name + IN_BACKGROUND) for each in other.results]
         self.not_run += other.not_run
 
@@ -218,30 +218,31 @@ def mark_of(stage: str) -> Path:
 
 
 def run_stages(run: Run, stages: list[str], options: argparse.Namespace) -> None:
-    """Run the stages that need no build while Trivet is compiled, and then the others."""
+    """Run the checks beside the compilation, then the tests beside those with containers, and then the rest."""
 
-    def run_and_mark(stage: str) -> None:
-        results, not_run = len(run.results), len(run.not_run)
-        run_stage(run, stage, options)
-        has_passed = all(each.has_passed for each in run.results[results:]) and len(run.not_run) == not_run
-        if has_passed and not options.area:
-            timing.DIRECTORY.mkdir(parents=True, exist_ok=True)
-            mark_of(stage).write_text(time.strftime("%Y-%m-%d %H:%M"))
+    def run_and_mark(runner: Run, chosen: list[str]) -> None:
+        for stage in chosen:
+            results, not_run = len(runner.results), len(runner.not_run)
+            run_stage(runner, stage, options, has_build=run.has_passed(INSTALLATION))
+            has_passed = all(each.has_passed for each in runner.results[results:]) and len(runner.not_run) == not_run
+            if has_passed and not options.area:
+                timing.DIRECTORY.mkdir(parents=True, exist_ok=True)
+                mark_of(stage).write_text(time.strftime("%Y-%m-%d %H:%M"))
 
-    later = [stage for stage in stages if stage.endswith(NEEDING_BUILD)]
-    with run.in_background(install_compiled) if later else nullcontext():
-        for stage in stages:
-            if stage not in later:
-                run_and_mark(stage)
-    for stage in later:
-        # The first build of the image uses one processor for minutes. Afterwards Docker has it in its cache.
-        prepares = stage.replace("-compiled", "-alone") in set(later) - {stage} and run.has_passed(INSTALLATION)
-        with run.in_background(build_image) if prepares else nullcontext():
-            run_and_mark(stage)
+    checks = [stage for stage in stages if stage in ("lint", "site", "other-systems")]
+    # Tests with containers mostly wait for Docker.
+    containers = [stage for stage in stages if stage.endswith("-containers")]
+    parallel = [stage for stage in stages if stage.endswith(("quick", "-interpreted", "-compiled"))]
+    needs_build = any(stage.endswith(NEEDING_BUILD) for stage in stages)
+    with run.in_background(install_compiled) if needs_build else nullcontext():
+        run_and_mark(run, checks)
+    with run.in_background(lambda other: run_and_mark(other, containers)):
+        run_and_mark(run, parallel)
+    run_and_mark(run, [stage for stage in stages if stage not in (*checks, *containers, *parallel)])
 
 
-def run_stage(run: Run, stage: str, options: argparse.Namespace) -> None:
-    if stage.endswith(NEEDING_BUILD) and not run.has_passed(INSTALLATION):
+def run_stage(run: Run, stage: str, options: argparse.Namespace, *, has_build: bool) -> None:
+    if stage.endswith(NEEDING_BUILD) and not has_build:
         run.missing(f"{stage} with a compiled build: there is none")
         if stage.endswith("-compiled"):
             tests(run, stage, options, BIN / "python")
@@ -280,9 +281,9 @@ def tests(run: Run, stage: str, options: argparse.Namespace, python: Path) -> No
         fetch_programs(run, stage)
     arguments = [] if stage == "area" else [f"--stage={stage}"]
     arguments += [f"--area={options.area}"] if options.area else ["--resume"] if options.resume else []
-    if stage.endswith("-alone"):
+    if stage.endswith("-containers"):
         build_image(run)
-    else:
+    elif stage != "release-alone":
         workers = math.ceil(PROCESSORS * WORKERS_PER_PROCESSOR[stage.partition("-")[0]])
         if options.area:
             workers = min(workers, count_files(options.area))

@@ -42,7 +42,13 @@ def collect(directory):
 
 @pytest.mark.parametrize(
     ("markers", "tier"),
-    [({"alone"}, "quick"), ({"long"}, "long"), ({"release"}, "release"), ({"long", "release"}, "release")],
+    [
+        ({"interpreted"}, "quick"),
+        ({"alone"}, "release"),
+        ({"long"}, "long"),
+        ({"release"}, "release"),
+        ({"long", "release"}, "release"),
+    ],
 )
 def test_the_latest_marker_gives_the_tier(markers, tier):
     assert tiers.tier_of(markers) == tier
@@ -51,8 +57,8 @@ def test_the_latest_marker_gives_the_tier(markers, tier):
 def test_the_gate_runs_each_of_its_tests_once():
     traits = ("interpreted", "alone", "time_limit")
     choices = [set(each) for count in range(4) for each in itertools.combinations(traits, count)]
-    for path, tier, choice in itertools.product(("client/", *tiers.COMPILED), tiers.TIERS, choices):
-        stages = tiers.stages_of(path, {tier, *choice})
+    for path, marker, choice in itertools.product(("client/", "docker/", *tiers.COMPILED), tiers.TIERS, choices):
+        stages, tier = tiers.stages_of(path, {marker, *choice}), tiers.tier_of({marker, *choice})
         assert stages.intersection(run.TIERS[tier])
         assert len(stages.intersection(run.TIERS["quick"] + run.TIERS["long"])) == (tier in ("quick", "long"))
 
@@ -86,7 +92,7 @@ def test_the_tiers_run_each_stage_once(start):
     assert commands.keys() >= {"ruff format", "ruff check", "mypy --strict", "layers", "site", "fuzzing", "soak"}
     for stage in tiers.STAGES:
         assert f"--stage={stage}" in commands[stage]
-        assert ("--numprocesses" in commands[stage]) != stage.endswith("-alone")
+        assert ("--numprocesses" in commands[stage]) != stage.endswith(("-alone", "-containers"))
         assert commands[stage].startswith(str(run.COMPILED if stage.endswith("-compiled") else run.BIN))
 
 
@@ -99,8 +105,9 @@ def test_the_workflows_run_all_stages(workflow, names):
 def test_a_run_resumes_with_what_has_failed_or_not_run(start):
     assert start("long", failing="tests: long-compiled")[0] == 1
     status, commands = start("long", "release", "--resume", failing="tests: release-alone")
-    assert (status, set(commands)) == (1, {run.INSTALLATION, "long-compiled", *run.TIERS["release"]})
-    assert set(start("long", "release", "--resume")[1]) == {run.INSTALLATION, "release-alone"}
+    release = {"mypy for darwin", "mypy for win32", *run.TIERS["release"]} - {"other-systems"}
+    assert (status, set(commands)) == (1, {run.INSTALLATION, "long-compiled", *release})
+    assert set(start("long", "release", "--resume")[1]) == {"release-alone"}
     assert start("long", "release", "--resume") == (0, {})
 
 
@@ -197,10 +204,15 @@ def test_the_compiled_directories_exist():
     assert all((TESTS / each).is_dir() for each in tiers.COMPILED)
 
 
-def test_tests_with_containers_or_whole_machines_run_alone():
-    for path in FILES:
-        if path.startswith(("docker/", "kubernetes/", "machines/")):
-            assert "alone" in tiers.file_markers(path) and "quick" not in tiers.possible_stages(path), path
+def test_a_failed_stage_with_containers_fails_the_run_and_is_repeated(start):
+    assert start("long", failing="tests: long-containers")[0] == 1
+    assert set(start("long", "--resume")[1]) == {run.INSTALLATION, "long-containers"}
+
+
+def test_no_quick_test_needs_containers():
+    assert [
+        path for path in FILES if path.startswith(tiers.CONTAINERS) and "quick" in tiers.possible_stages(path)
+    ] == []
 
 
 @pytest.mark.release

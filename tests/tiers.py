@@ -11,7 +11,10 @@ from pathlib import Path
 from typing import Final
 
 TIERS: Final = ("quick", "long", "release")
-STAGES: Final = ("quick", *(f"{tier}-{way}" for tier in TIERS[1:] for way in ("interpreted", "compiled", "alone")))
+WAYS: Final = ("interpreted", "compiled", "containers")
+STAGES: Final = ("quick", *(f"{tier}-{way}" for tier in TIERS[1:] for way in WAYS), "release-alone")
+# These tests need the image, and run one at a time.
+CONTAINERS: Final = ("docker/", "kubernetes/")
 # The tests of modules that mypyc compiles.
 COMPILED: Final = (
     "differential/",
@@ -30,13 +33,15 @@ def traits_of(item) -> set[str]:
 
 
 def tier_of(traits: Set[str]) -> str:
-    return "release" if "release" in traits else "long" if "long" in traits else "quick"
+    return "release" if traits & {"release", "alone"} else "long" if "long" in traits else "quick"
 
 
 def stages_of(path: str, traits: Set[str]) -> set[str]:
     """Return the stages that run a test."""
+    if "alone" in traits:
+        return {"release-alone"}
     can_compile = path.startswith(COMPILED) and "interpreted" not in traits
-    way = "alone" if "alone" in traits else "compiled" if can_compile else "interpreted"
+    way = "containers" if path.startswith(CONTAINERS) else "compiled" if can_compile else "interpreted"
     tier = tier_of(traits)
     stages = {"quick" if tier == "quick" else f"{tier}-{way}"}
     # The same tests must pass in both builds. A simulation spends most of its time in interpreted code anyway.

@@ -11,7 +11,7 @@ jobs:
   test:
     uses: ./.github/workflows/stages.yml
     with:
-      stages: '["quick", "lint site", "long-interpreted", "long-compiled", "long-alone endurance"]'
+      stages: '["quick", "lint site", "long-interpreted", "long-compiled", "long-containers endurance"]'
       timeout-minutes: 60
 
   macos:

@@ -12,7 +12,7 @@ jobs:
   test:
     uses: ./.github/workflows/stages.yml
     with:
-      stages: '["other-systems release-interpreted", "release-compiled", "release-alone"]'
+      stages: '["other-systems release-interpreted", "release-compiled", "release-containers", "release-alone"]'
       timeout-minutes: 90
 
   # The README's first steps on a real ARM processor.

@@ -34,7 +34,7 @@ from trivet_deploy.model.info import pairs
 from trivet_deploy.servers.backends.compose import compose_command
 from trivet_wire.connection import encode_request
 
-pytestmark = [pytest.mark.long, pytest.mark.alone]
+pytestmark = pytest.mark.long
 
 PROJECT = "trivet-test"
 OWN_IMAGE = "trivet-test:compose"

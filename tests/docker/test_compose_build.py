@@ -22,7 +22,7 @@ from tests.support.processes import HOST, free_port
 from tests.support.tools import NEWER_COMPOSE, ROOT, conda_program, give_up
 
 TIMEOUT_S = 1200
-pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(TIMEOUT_S)]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(TIMEOUT_S)]
 
 [START] = examples("README.md", "sh", "Run a cluster with Compose")
 [SWITCH] = examples("docs/containers.md", "sh", "Switch the image")

@@ -19,7 +19,7 @@ from tests.support.manual import ROOT, examples
 from tests.support.processes import HOST, free_port, wait_until
 from tests.support.tools import COMPOSE_2, conda_program
 
-pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(900)]
 
 PROJECT = f"trivet-test-habits-{os.getpid()}"
 NODES = [f"node-{number}" for number in range(1, 7)]

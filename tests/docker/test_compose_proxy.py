@@ -17,7 +17,7 @@ from tests.support.undo import compose_commands, with_last_entry
 from trivet_deploy.network import free_port
 from trivet_deploy.servers.backends.compose import compose_command
 
-pytestmark = [pytest.mark.release, pytest.mark.alone]
+pytestmark = pytest.mark.release
 
 FILE = "deploy/proxy/docker-compose.yml"
 PASSWORD = "two words"

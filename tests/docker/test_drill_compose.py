@@ -13,7 +13,7 @@ from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.manual import examples, run_block
 from trivet_deploy.servers.backends.compose import compose_command
 
-pytestmark = [pytest.mark.release, pytest.mark.alone]
+pytestmark = pytest.mark.release
 
 (SERVICES,) = examples("docs/drills.md", "yaml", "An application in containers")
 (COMMANDS,) = examples("docs/drills.md", "sh", "An application in containers")

@@ -21,7 +21,7 @@ from trivet_deploy.network import free_port
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import info_fields
 
-pytestmark = [pytest.mark.long, pytest.mark.alone]
+pytestmark = pytest.mark.long
 
 PATIENCE_S = 120
 NODE = ("node", "--bind", "0.0.0.0", "--protected-mode", "no")

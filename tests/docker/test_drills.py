@@ -13,7 +13,7 @@ from trivet_deploy.drills.targets.kinds import TARGETS
 from trivet_deploy.drills.targets.target import Ability
 from trivet_deploy.errors import LocalServerError
 
-pytestmark = [pytest.mark.release, pytest.mark.alone]
+pytestmark = pytest.mark.release
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -12,7 +12,7 @@ from tests.support.manual import ROOT, examples, run_block
 from tests.support.processes import HOST, call, free_ports, wait_until
 from tests.support.remote_faults import FaultsClient
 
-pytestmark = [pytest.mark.long, pytest.mark.alone]
+pytestmark = pytest.mark.long
 
 TOKEN = "token-of-this-test"
 

@@ -9,7 +9,7 @@ import pytest
 from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.processes import HOST, call, wait_until
 
-pytestmark = [pytest.mark.long, pytest.mark.alone]
+pytestmark = pytest.mark.long
 LOCKED = ("--read-only", "--cap-drop=ALL", "--security-opt=no-new-privileges", "--init")
 
 

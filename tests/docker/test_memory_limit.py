@@ -12,7 +12,7 @@ from tests.support.processes import HOST, call, free_port, wait_until
 from trivet_deploy.internal.bench.overwrites import LOADS
 from trivet_wire.reply_parsing import info_fields
 
-pytestmark = [pytest.mark.alone, pytest.mark.release]
+pytestmark = pytest.mark.release
 
 MAXMEMORY_MB = 150
 

@@ -11,7 +11,7 @@ from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.manual import ROOT, examples, run_block, with_ports
 from tests.support.processes import HOST, call, free_ports, require_redis_server, wait_until
 
-pytestmark = [pytest.mark.long, pytest.mark.alone]
+pytestmark = pytest.mark.long
 
 START, WRITE_AND_KILL = examples("docs/containers.md", "sh", "A whole cluster in one container")
 

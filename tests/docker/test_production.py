@@ -20,7 +20,7 @@ from tests.support.manual import ROOT, examples
 from tests.support.processes import wait_until
 from tests.support.promtool import find_promtool
 
-pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(900)]
 
 CHECK, BACK_UP = examples("docs/production.md", "sh", "Check the system", "Back up")
 RESTORE, GATHER, LIST_HISTORY, UNDO = examples("docs/backup.md", "sh", "On three hosts")

@@ -21,7 +21,7 @@ from trivet_deploy.model.cluster_nodes import parse_nodes
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import info_fields
 
-pytestmark = [pytest.mark.release, pytest.mark.alone]
+pytestmark = pytest.mark.release
 
 PASSWORD = "two 'words"
 TIMEOUT_S = 180

@@ -19,7 +19,6 @@ from tests.support.manual import examples
 
 pytestmark = [
     pytest.mark.release,
-    pytest.mark.alone,
     pytest.mark.needs("make", "git", "unshare", "setpriv", "ip", "micromamba"),
     pytest.mark.timeout(900),
 ]
