@@ -1,5 +1,6 @@
 """What a node without any settings does with its directory."""
 
+import functools
 import os
 import shutil
 import sys
@@ -7,13 +8,17 @@ import time
 
 import pytest
 
-from tests.support.processes import HOST, ForkedServer, free_port, wait_until
+from tests.support.processes import HOST, ForkedServer, ServerProcess, free_port, wait_until
+from tests.support.without_linux import WITHOUT_LINUX
 
 
-def plain_node(directory, *options):
+def node_of_kind(kind, directory, *options):
     port = free_port()
     command = [sys.executable, "-m", "trivet_node", "--port", str(port), "--bind", HOST, *options]
-    return ForkedServer(command, port, directory)
+    return kind(command, port, directory)
+
+
+plain_node = functools.partial(node_of_kind, ForkedServer)
 
 
 def test_a_killed_node_has_all_its_writes(tmp_path):
@@ -110,8 +115,12 @@ def test_a_newer_append_only_file_of_redis_is_not_dropped(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the locks")
-def test_nodes_share_a_directory_only_with_files_of_their_own(tmp_path):
+@pytest.mark.parametrize("variables", [{}, WITHOUT_LINUX], ids=["as it is", "without Linux"])
+def test_nodes_share_a_directory_only_with_files_of_their_own(tmp_path, monkeypatch, variables):
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    # A fork would not notice the variables.
+    plain_node = functools.partial(node_of_kind, ServerProcess if variables else ForkedServer)
     protected = ("--enable-protected-configs", "yes")
     with plain_node(tmp_path) as first:
         first.start()
@@ -124,6 +133,44 @@ def test_nodes_share_a_directory_only_with_files_of_their_own(tmp_path):
             assert "another node uses" in str(second.call("CONFIG", "SET", "dbfilename", "dump.rdb"))
             first.kill()
             first.start()
+
+
+REFUSING_DIRECTORIES = """
+import errno, os, runpy, stat
+
+def fsync(fd, real=os.fsync):
+    if stat.S_ISDIR(os.fstat(fd).st_mode):
+        raise OSError(errno.{code}, os.strerror(errno.{code}))
+    real(fd)
+
+os.fsync = fsync
+runpy.run_module("trivet_node", run_name="__main__")
+"""
+
+
+def node_that_cannot_fsync_directories(directory, code):
+    node = node_of_kind(ServerProcess, directory, "--cluster-enabled", "yes")
+    node.command[1:3] = ["-c", REFUSING_DIRECTORIES.format(code=code)]
+    return node
+
+
+@pytest.mark.long
+def test_a_node_runs_where_directories_have_no_fsync(tmp_path):
+    """The shared folders of virtual machines are like that."""
+    with node_that_cannot_fsync_directories(tmp_path, "EINVAL") as node:
+        node.start()
+        node.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+        wait_until(lambda: node.call("SET", "k", "v") == b"OK", 30, "the node serves")
+        assert node.call("SAVE") == b"OK"
+        node.kill()
+        node.start()
+        wait_until(lambda: node.call("GET", "k") == b"v", 30, "the node serves its key")
+
+
+@pytest.mark.long
+def test_a_disk_error_in_the_fsync_of_a_directory_stops_the_start(tmp_path):
+    with node_that_cannot_fsync_directories(tmp_path, "EIO") as node, pytest.raises(RuntimeError, match="put/output"):
+        node.start()
 
 
 @pytest.mark.long

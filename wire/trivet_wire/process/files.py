@@ -1,6 +1,7 @@
 """The files of the operating system."""
 
 import contextlib
+import errno
 import glob
 import os
 import stat
@@ -16,6 +17,8 @@ from trivet_wire.process.imports import enter_data_directory
 
 # Data files have the values of all users, and configurations have passwords.
 _NEW_FILE_MODE: Final = 0o600
+# The answers of file systems that have no fsync for directories, such as the shared folders of virtual machines.
+_CANNOT_SYNC_DIRECTORIES: Final = (errno.EINVAL, errno.EBADF, errno.ENOTSUP)
 
 
 class SystemDisk(Disk):
@@ -59,6 +62,9 @@ class SystemDisk(Disk):
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             linux.sync_file(fd)
+        except OSError as error:
+            if error.errno not in _CANNOT_SYNC_DIRECTORIES:
+                raise
         finally:
             os.close(fd)
 
@@ -116,14 +122,22 @@ class SystemDisk(Disk):
         portable.lock_file(file.fileno(), waits=False)
 
     def claim_shared(self, path: Path) -> bool:
-        """The claim is a shared lock on one byte of the directory, chosen by the file's name. Only Linux has those."""
+        """The claim is a shared lock on one byte of the directory, chosen by the file's name. It leaves no file.
+
+        Other systems than Linux, and some file systems, lack such locks. There the claim is the lock of a hidden file.
+        """
         with contextlib.suppress(OSError):
-            return linux.share_byte(self.hold_directory(path.parent), zlib.crc32(os.fsencode(path.name)))
+            return linux.share_byte(self.hold(path.parent, os.O_DIRECTORY), zlib.crc32(os.fsencode(path.name)))
+        try:
+            portable.lock_file(self.hold(path.with_name(f".{path.name}.lock"), os.O_RDWR | os.O_CREAT), waits=False)
+        except OSError as error:
+            # A directory can also be missing or read-only, and then no other node writes to it.
+            return isinstance(error, BlockingIOError)
         return False
 
-    def hold_directory(self, path: Path) -> int:
-        """Return a descriptor of a directory that stays open until this process ends."""
-        return os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    def hold(self, path: Path, flags: int) -> int:
+        """Open a file or directory with os.open(). Return a descriptor that stays open until this process ends."""
+        return os.open(path, flags, _NEW_FILE_MODE)
 
     def keep_permissions(self, file: BinaryIO, path: Path) -> None:
         if path.exists():

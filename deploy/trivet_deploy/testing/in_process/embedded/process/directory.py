@@ -32,7 +32,7 @@ class DirectoryDisk(SystemDisk):
         self.path = path.resolve()
         self._umask = umask
         self._files: weakref.WeakSet[BinaryIO] = weakref.WeakSet()
-        self._directories: list[int] = []
+        self._held: list[int] = []
         self._claimed: set[Path] = set()
         self._is_closed = False
         # A second name of the snapshot that is_same() does not reveal, because the node would replace it by a copy.
@@ -41,7 +41,7 @@ class DirectoryDisk(SystemDisk):
             with RUNNING:
                 os.umask(umask)
                 self.path.mkdir(0o700, parents=True, exist_ok=True)
-            self._directories.append(super().hold_directory(self.path))
+            self._held.append(super().hold(self.path, os.O_DIRECTORY))
             self._lock()
         except OSError as error:
             self.close()
@@ -53,7 +53,7 @@ class DirectoryDisk(SystemDisk):
         deadline_s = time.monotonic() + _LOCK_WAIT_S
         while time.monotonic() < deadline_s:
             with contextlib.suppress(BlockingIOError):
-                portable.lock_file(self._directories[0], waits=False)
+                portable.lock_file(self._held[0], waits=False)
                 return
             time.sleep(_LOCK_POLL_S)
         raise BlockingIOError
@@ -68,7 +68,7 @@ class DirectoryDisk(SystemDisk):
             os.chdir("/")
 
     def _enter(self) -> None:
-        os.fchdir(self._directories[0])
+        os.fchdir(self._held[0])
         os.umask(self._umask)
 
     def is_deleted(self) -> bool:
@@ -81,8 +81,8 @@ class DirectoryDisk(SystemDisk):
     def close(self) -> None:
         """Do what close_files() does, and end all locks."""
         self.close_files()
-        while self._directories:
-            os.close(self._directories.pop())
+        while self._held:
+            os.close(self._held.pop())
 
     def close_files(self) -> None:
         """The node has ended. Its tasks still unwind, so all later calls raise OSError."""
@@ -121,9 +121,9 @@ class DirectoryDisk(SystemDisk):
     def duplicate(self, file: BinaryIO) -> BinaryIO:
         return self._kept(super().duplicate(file))
 
-    def hold_directory(self, path: Path) -> int:
-        self._directories.append(super().hold_directory(self._at(path)))
-        return self._directories[-1]
+    def hold(self, path: Path, flags: int) -> int:
+        self._held.append(super().hold(self._at(path), flags))
+        return self._held[-1]
 
     def claim_shared(self, path: Path) -> bool:
         """A second claim would take the first one for that of another node."""
