@@ -145,17 +145,18 @@ PROGRESS = Path("build/progress")
 # A tuned build has a folder of its own, so that no other build takes its library for up to date.
 TUNING = Path("build/tuning")
 TRAINING = ["-m", "trivet_deploy.internal.bench.training"]
+# Both compilations need these, because the profile fits only the same control flow. At link time, gcc inlines calls
+# between units, and puts all hot code together. Libraries such as Celery gain 5% from that.
+FULLY_OPTIMIZED = ["-O3", "-flto=auto", "-g0"]
 # The counters are placed before these passes of gcc run. Leaving them out only saves time.
 COUNTING = [
-    "-O2",
+    *FULLY_OPTIMIZED,
     "-fprofile-generate",
     *(f"-fno-{name}" for name in ("gcse", "schedule-insns2", "tree-pre", "code-hoisting", "tree-dominator-opts")),
     *(f"-fno-{name}" for name in ("tree-loop-optimize", "crossjumping", "rerun-cse-after-loop")),
 ]
-# gcc then inlines calls between units, and puts all hot code together. Libraries such as Celery gain 5% from that.
-AT_LINK_TIME = ["-flto=auto", "-g0"]
 USING_PROFILE = [
-    "-O3",
+    *FULLY_OPTIMIZED,
     "-fprofile-use",
     # Threads and forks make counters slightly inconsistent. But a unit without a profile is a fault of the training.
     "-fprofile-correction",
@@ -163,7 +164,6 @@ USING_PROFILE = [
     # By default, gcc makes code small instead of fast if the training has not run it. Somebody's application consists
     # of such commands.
     "-fprofile-partial-training",
-    *AT_LINK_TIME,
 ]
 
 
@@ -183,10 +183,10 @@ class CompiledBuild(build_ext):
         if not IS_TUNED or gcc < 10:
             self._build("compiling C", ["-O2"], ["-O1", *(SKIPPED_PASSES if gcc else [])], [])
             return
-        self._build("compiling C with counters", COUNTING, COUNTING, ["-fprofile-generate"])
+        self._build("compiling C with counters", COUNTING, COUNTING, [*FULLY_OPTIMIZED, "-fprofile-generate"])
         PROGRESS.write_text("training")
         self._train()
-        self._build("compiling C with the profile", USING_PROFILE, USING_PROFILE, AT_LINK_TIME)
+        self._build("compiling C with the profile", USING_PROFILE, USING_PROFILE, FULLY_OPTIMIZED)
         note = f"Compiled by gcc {gcc} with a profile.\n"
         Path(self.build_lib, "trivet_wire/tuned.txt").write_text(note)
 
