@@ -85,7 +85,8 @@ def results(reports):
 
 
 def test_a_sound_service_passes_on_dockers_network(project):
-    output, reports = project("endpoint-refuses --endpoint")
+    # Unlike a named scenario, the standard drill allows errors during the outage.
+    output, reports = project("--skip endpoint-resets --skip endpoint-silent --skip endpoint-read-only")
     assert output.endswith("\npassed\n"), output
     assert set(results(reports)) == {"passed"}
     # The drill has seen the traffic, and a refused connection was refused in the container too.
