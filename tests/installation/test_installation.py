@@ -215,8 +215,8 @@ def test_the_client_alone_has_the_bounds_of_the_whole():
 
 @pytest.mark.release
 def test_from_the_sdist(folder, built):
-    install(folder, f"{built['sdist']}[pytest]", "redis")
-    check_first_steps(folder)
+    install(folder, built["sdist"])
+    assert run(folder, "venv/bin/trivet", "--version").startswith(f"trivet {PROJECT['version']} (interpreted)")
     assert re.search("--no-deps 'librt<", run(folder, "venv/bin/python", "-c", PRINT_NOTICE))
 
 

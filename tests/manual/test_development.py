@@ -41,7 +41,6 @@ def test_more_random_cases(in_clone):
     assert "= 1 passed" in in_clone(replaced(recipes, "seeds 100", "seeds 1"), only="test_with_one_server")
 
 
-@pytest.mark.release
 def test_simulate(tmp_path):
     [block] = examples("docs/development.md", "sh", "Simulation")
     for_a_time, one_seed = block.splitlines()
@@ -52,7 +51,6 @@ def test_simulate(tmp_path):
     assert "Timeline, in seconds" in shell.run(one_seed)
 
 
-@pytest.mark.release
 def test_the_scenario(tmp_path, in_clone):
     [scenario] = examples("docs/development.md", "python")
     file = tmp_path / "test_scenario.py"

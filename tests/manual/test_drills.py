@@ -35,7 +35,6 @@ def test_the_synchronous_drill_passes(tmp_path):
         assert "passed" in shell.run(SYNCHRONOUS)
 
 
-@pytest.mark.release
 def test_the_first_drill_writes_a_report(tmp_path):
     with Shell(tmp_path) as shell:
         # Lost writes give the status 1.

@@ -147,7 +147,6 @@ def test_django_keeps_its_sessions_and_its_cache(project, cluster):
         assert browser.get("/clear").json() == {"visits": 1, "prices": 0}
 
 
-@pytest.mark.release
 def test_fastapi_keeps_its_carts(project, cluster):
     project.save(examples("docs/to-a-cluster.md", "python", "FastAPI"), node_ports(cluster))
     assert "`uvicorn shop:app`" in (ROOT / "docs/to-a-cluster.md").read_text()
@@ -181,7 +180,6 @@ add.delay(2, 3)
 """
 
 
-@pytest.mark.release
 def test_celery_needs_only_the_url(project):
     with LocalSentinels(sync=True, proxy=True) as servers:
         assert examples("docs/proxy.md", "text")[0].strip() == "redis://127.0.0.1:6379"

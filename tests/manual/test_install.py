@@ -89,7 +89,6 @@ def test_a_sentinel_watches_a_single_node(tmp_path):
         wait_until(is_watched, 120, "the sentinel has heard from the node")
 
 
-@pytest.mark.release
 @pytest.mark.needs("make")
 def test_make_up_starts_a_cluster(tmp_path):
     """This environment stands in for the compiled one. tests/run.py runs the real scripts of deploy/."""

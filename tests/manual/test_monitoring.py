@@ -13,7 +13,6 @@ from tests.support.promtool import find_promtool
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.release
 def test_top_and_check_of_a_new_cluster(tmp_path):
     commands, compare = examples("docs/monitoring.md", "sh")
     up, top, check = commands.splitlines()

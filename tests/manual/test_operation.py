@@ -17,7 +17,6 @@ def shell(tmp_path):
         shell.run("redis-cli -p 7006 shutdown now force; redis-cli -p 7007 shutdown now force", check=False)
 
 
-@pytest.mark.release
 def test_a_fourth_shard_is_added_and_removed(shell):
     add, remove = examples("docs/operation.md", "sh", "Add, remove and balance nodes")
     # With this timeout, a busy machine causes no failover.

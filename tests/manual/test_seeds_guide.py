@@ -8,7 +8,7 @@ import pytest
 from tests.support.manual import examples
 from tests.support.pytest_project import PytestProject
 
-pytestmark = pytest.mark.release
+pytestmark = pytest.mark.long
 
 
 def test_the_crash_of_a_worker_is_found_and_told(tmp_path):

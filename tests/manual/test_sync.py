@@ -7,7 +7,7 @@ import pytest
 from tests.support.manual import Shell, examples
 from tests.support.processes import require_redis_server, wait_until
 
-pytestmark = pytest.mark.release
+pytestmark = pytest.mark.long
 
 TIMEOUT_S = 120
 # So long that a busy machine causes no failover of its own.

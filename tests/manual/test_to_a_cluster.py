@@ -87,7 +87,6 @@ def test_libraries_run_through_the_kill_of_a_primary(tmp_path, cluster):
             program.kill()
 
 
-@pytest.mark.release
 def test_django_redis_ignores_a_shard_that_stays_down(tmp_path):
     with LocalCluster(replicas=0, sentinels=0, down_after_ms=60_000) as cluster:
         shell = Shell(tmp_path, **environment_of_libraries(tmp_path, cluster))
