@@ -22,6 +22,7 @@ KNOWN_SEEDS = {
     "WATCH on a moved slot": 38,
     "consumer groups": 11,
     "the stream before replies": 1,
+    "a replica of another shard": 14301,
     "a replica in its first copy": 3408,
     "a replica that has restarted": 1122,
     "a blocked bus port": 2073,
@@ -30,20 +31,14 @@ KNOWN_SEEDS = {
     "a slow copy after a restart": 4002,
     "SENTINEL FAILOVER during FAILOVER": 9051,
     "a full disk without sentinels": 102,
+    "a move to a distant shard": 522,
     "a replica that has missed the successor": 870,
 }
 
 
-@pytest.mark.parametrize("name", KNOWN_SEEDS)
+@pytest.mark.parametrize("name", MENDS)
 def test_a_seed_fails_without_the_mend_and_passes_with_it(name):
     plan = MENDS[name].first_failure(KNOWN_SEEDS[name]).plan
-    assert run_plan(plan).failure == ""
-
-
-@pytest.mark.release
-@pytest.mark.parametrize("name", [name for name in MENDS if name not in KNOWN_SEEDS])
-def test_a_search_finds_a_seed_that_needs_the_mend(name):
-    plan = MENDS[name].first_failure().plan
     assert run_plan(plan).failure == ""
 
 
