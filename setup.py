@@ -147,7 +147,7 @@ TUNING = Path("build/tuning")
 TRAINING = ["-m", "trivet_deploy.internal.bench.training"]
 # Both compilations need these, because the profile fits only the same control flow. At link time, gcc inlines calls
 # between units, and puts all hot code together. Libraries such as Celery gain 5% from that.
-FULLY_OPTIMIZED = ["-O3", "-flto=auto", "-g0"]
+FULLY_OPTIMIZED = ["-O3", "-flto", "-g0"]
 # The counters are placed before these passes of gcc run. Leaving them out only saves time.
 COUNTING = [
     *FULLY_OPTIMIZED,
@@ -183,10 +183,11 @@ class CompiledBuild(build_ext):
         if not IS_TUNED or gcc < 10:
             self._build("compiling C", ["-O2"], ["-O1", *(SKIPPED_PASSES if gcc else [])], [])
             return
-        self._build("compiling C with counters", COUNTING, COUNTING, [*FULLY_OPTIMIZED, "-fprofile-generate"])
+        linking = [*FULLY_OPTIMIZED, f"-flto={count_compilers()}"]
+        self._build("compiling C with counters", COUNTING, COUNTING, [*linking, "-fprofile-generate"])
         PROGRESS.write_text("training")
         self._train()
-        self._build("compiling C with the profile", USING_PROFILE, USING_PROFILE, FULLY_OPTIMIZED)
+        self._build("compiling C with the profile", USING_PROFILE, USING_PROFILE, linking)
         note = f"Compiled by gcc {gcc} with a profile.\n"
         Path(self.build_lib, "trivet_wire/tuned.txt").write_text(note)
 

@@ -103,20 +103,20 @@ class Run:
         self.results: list[Result] = []
         self.not_run: list[str] = []
         self._output = background_output
-        self._process: subprocess.Popen[bytes] | None = None
         self._is_stopped = False
         self._started_s, self._started_cpu_s = time.monotonic(), timing.machine_cpu_s()
 
     def step(self, name: str, *command: str | Path | int, harmless_status: int = 0, **extra: str) -> bool:
         """Run one command in the project's folder. Return whether it succeeded."""
         if self._is_stopped:
+            self.results.append(Result(name, False, 0, 0))
             return False
         print(f"\n=== {name}", file=self._output, flush=True)
         started_s, started_cpu_s = time.monotonic(), timing.machine_cpu_s()
         arguments = list(map(str, command))
         output = {"stdout": self._output, "stderr": self._output}
-        with subprocess.Popen(arguments, cwd=ROOT, env=self.environment | extra, **output) as self._process:
-            has_passed = self._process.wait() in (0, harmless_status)
+        with subprocess.Popen(arguments, cwd=ROOT, env=self.environment | extra, **output) as process:
+            has_passed = process.wait() in (0, harmless_status)
         cpu_s = timing.machine_cpu_s() - started_cpu_s
         self.results.append(Result(name, has_passed, time.monotonic() - started_s, cpu_s))
         return has_passed
@@ -128,24 +128,25 @@ class Run:
         They have the usual priority. With a lower one, they would hardly advance beside the tests, and then run alone
         on one processor.
         """
-        with tempfile.TemporaryFile("a+") as output, ThreadPoolExecutor(1) as thread:
+        with tempfile.TemporaryFile("a+") as output:
             other = Run(self.environment, output)
-            future = thread.submit(steps, other)
             try:
-                yield
-                future.result()
+                with ThreadPoolExecutor(1) as thread:
+                    future = thread.submit(steps, other)
+                    try:
+                        yield
+                        future.result()
+                    finally:
+                        other.stop()
             finally:
-                other.stop()
-            output.seek(0)
-            print(output.read(), end="", flush=True)
+                output.seek(0)
+                print(output.read(), end="", flush=True)
         self.results += [each._replace(name=each.name + IN_BACKGROUND) for each in other.results]
         self.not_run += other.not_run
 
     def stop(self) -> None:
-        """End the step that another thread runs, and start no further one."""
+        """Start no further step. Ctrl-C also reaches the running one, which needs time to remove its containers."""
         self._is_stopped = True
-        if self._process is not None:
-            self._process.kill()
 
     def has_passed(self, name: str) -> bool:
         """Return whether a step has run successfully."""
@@ -218,7 +219,7 @@ def mark_of(stage: str) -> Path:
 
 
 def run_stages(run: Run, stages: list[str], options: argparse.Namespace) -> None:
-    """Run the checks beside the compilation, then the tests beside those with containers, and then the rest."""
+    """Run the checks, the parallel tests, and the rest. The compilation and the containers are in the background."""
 
     def run_and_mark(runner: Run, chosen: list[str]) -> None:
         for stage in chosen:
@@ -236,9 +237,21 @@ def run_stages(run: Run, stages: list[str], options: argparse.Namespace) -> None
     needs_build = any(stage.endswith(NEEDING_BUILD) for stage in stages)
     with run.in_background(install_compiled) if needs_build else nullcontext():
         run_and_mark(run, checks)
+    if containers:
+        prepare_for_containers(run)
     with run.in_background(lambda other: run_and_mark(other, containers)):
         run_and_mark(run, parallel)
     run_and_mark(run, [stage for stage in stages if stage not in (*checks, *containers, *parallel)])
+
+
+def prepare_for_containers(run: Run) -> None:
+    """Settle what the stage in the background shares with the others."""
+    from trivet_deploy.network import reserve_ports  # noqa: PLC0415 (only the Python of .venv has Trivet)
+
+    # Only one thread may unpack Redis.
+    find_redis(run)
+    # The bus ports of these are the ports of the sentinels in docker-compose.yml.
+    reserve_ports(range(16379, 16382))
 
 
 def run_stage(run: Run, stage: str, options: argparse.Namespace, *, has_build: bool) -> None:

@@ -68,7 +68,14 @@ def start(monkeypatch, tmp_path):
     """A function that returns the status of tests/run.py, and the commands of its steps by name. Nothing runs."""
     monkeypatch.setattr("tests.timing.DIRECTORY", tmp_path)
     monkeypatch.setattr(run, "install_compiled", lambda other: other.step(run.INSTALLATION))
-    for name in ("install_site_builder", "build_image", "fetch_programs", "find_redis", "continue_in_environment"):
+    for name in (
+        "install_site_builder",
+        "build_image",
+        "fetch_programs",
+        "find_redis",
+        "prepare_for_containers",
+        "continue_in_environment",
+    ):
         monkeypatch.setattr(run, name, lambda *_: True)
 
     def start(*arguments, failing=""):
@@ -207,6 +214,13 @@ def test_the_compiled_directories_exist():
 def test_a_failed_stage_with_containers_fails_the_run_and_is_repeated(start):
     assert start("long", failing="tests: long-containers")[0] == 1
     assert set(start("long", "--resume")[1]) == {run.INSTALLATION, "long-containers"}
+
+
+def test_a_step_after_an_interruption_has_not_passed():
+    steps = run.Run(dict(os.environ))
+    steps.stop()
+    steps.step("late", "true")
+    assert [each.has_passed for each in steps.results] == [False]
 
 
 def test_no_quick_test_needs_containers():

@@ -1,7 +1,7 @@
 """Which test runs when. docs/development.md explains it for contributors.
 
-A test is quick, unless it has the marker `long` or `release`. A stage is one call of pytest: the tests of a tier that
-run in the same way.
+A test is quick, unless it has the marker `long`, `release` or `alone`, which is for a release too. A stage is one call
+of pytest: the tests of a tier that run in the same way.
 """
 
 import functools

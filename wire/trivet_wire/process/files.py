@@ -122,12 +122,13 @@ class SystemDisk(Disk):
         portable.lock_file(file.fileno(), waits=False)
 
     def claim_shared(self, path: Path) -> bool:
-        """The claim is a shared lock on one byte of the directory, chosen by the file's name. It leaves no file.
-
-        Other systems than Linux, and some file systems, lack such locks. There the claim is the lock of a hidden file.
-        """
+        """The claim is a shared lock on one byte of the directory, chosen by the file's name. It leaves no file."""
         with contextlib.suppress(OSError):
             return linux.share_byte(self.hold(path.parent, os.O_DIRECTORY), zlib.crc32(os.fsencode(path.name)))
+        return self._claim_by_file(path)
+
+    def _claim_by_file(self, path: Path) -> bool:
+        """Lock a hidden file. Only Linux can lock the bytes of a directory, and not on all file systems."""
         try:
             portable.lock_file(self.hold(path.with_name(f".{path.name}.lock"), os.O_RDWR | os.O_CREAT), waits=False)
         except OSError as error:

@@ -132,6 +132,10 @@ class DirectoryDisk(SystemDisk):
         self._claimed.add(path)
         return super().claim_shared(path)
 
+    def _claim_by_file(self, path: Path) -> bool:
+        """A store leaves no files but its data. The lock of its directory keeps other stores out."""
+        return False
+
     def sync_directory(self, path: Path) -> None:
         super().sync_directory(self._at(path))
 
