@@ -17,7 +17,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from tests.support.forked_commands import run_forked
-from tests.support.processes import HOST, free_ports, wait_until
+from tests.support.processes import HOST, free_ports, start_trivet_node, wait_until
 from trivet_deploy.servers.launcher import state
 from trivet_deploy.servers.supervisor.processes import running_since
 
@@ -98,3 +98,45 @@ def test_a_plain_cluster_loses_no_acknowledged_write(tmp_path, monkeypatch):
         up(folder, port)
         with client_of(port) as client:
             assert {key: client.get(key) for key in acknowledged} == acknowledged
+
+
+@contextlib.contextmanager
+def small_tmpfs(place):
+    place.mkdir()
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=40m", "tmpfs", place], check=False).returncode != 0:
+        pytest.skip("this user cannot mount a tmpfs")
+    try:
+        yield place
+    finally:
+        subprocess.run(["umount", "--lazy", place], check=True)
+
+
+@pytest.mark.needs("fstrim")
+def test_the_writes_after_a_failed_fsync_and_a_restart_survive(tmp_path):
+    """The disk is thinly provisioned: its free blocks have no room behind them while the tmpfs is full."""
+    empty, copy, place = tmp_path / "empty.img", tmp_path / "copy.img", tmp_path / "mount"
+    place.mkdir()
+    subprocess.run(["mkfs.ext4", "-q", "-b", "4096", empty, "32M"], check=True)
+    keys = [f"key{number}" for number in range(20)]
+    with small_tmpfs(tmp_path / "pool") as pool:
+        image, filler = pool / "disk.img", pool / "filler"
+        image.write_bytes(empty.read_bytes())
+        with mounted(image, place), start_trivet_node(tmp_path, *durable_in(place)) as node:
+            subprocess.run(["fstrim", place], check=True)
+            with pytest.raises(OSError, match="No space"):
+                filler.write_bytes(b"x" * (40 << 20))
+            with pytest.raises(ConnectionError):
+                node.call("SET", "refused", "x" * 100_000)
+            assert "Fail to fsync" in node.log()
+            node.kill()
+            filler.unlink()
+            node.start()
+            assert [node.call("SET", key, 1) for key in keys] == [b"OK"] * len(keys)
+            node.kill()
+            copy.write_bytes(image.read_bytes())
+    with mounted(copy, place), start_trivet_node(tmp_path, *durable_in(place)) as node:
+        assert node.call("EXISTS", *keys) == len(keys)
+
+
+def durable_in(place):
+    return "--dir", str(place), "--appendonly", "yes", "--appendfsync", "always"

@@ -27,7 +27,7 @@ from trivet_node.server.synchronous import state_file
 from trivet_node.shell.aof_checksums import Checksums, file_checksum, snapshot_checksum
 from trivet_node.shell.aof_history import HistoryFiles
 from trivet_node.shell.aof_loading import FileLoading, Repair
-from trivet_node.shell.large_files import write_in_steps
+from trivet_node.shell.large_files import overwrite_in_steps, write_in_steps
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.saving import KeyspaceSaver, KeyspaceWriter, Saving, delay_s
 from trivet_wire.host.disk import TEMPORARY_PREFIX, temporary_path
@@ -100,6 +100,7 @@ class AofFiles(AofControl):
         self._take_over_old_file()
         if not self._manifest.files():
             return False
+        await self._store_unsynced()
         delay = self._server.config.key_load_delay
         count = _SLOW_COUNT_PER_STEP if delay else _COUNT_PER_STEP
         server = self._server
@@ -121,6 +122,24 @@ class AofFiles(AofControl):
             result = "This replica copies its primary" if server.role.is_replica else "Replicas copy these data"
             server.log.warning(f"The append-only file was edited, so its offset does not count. {result} anew.")
         return True
+
+    async def _store_unsynced(self) -> None:
+        """Write all commands to disk again that no clean stop has covered. Raises AofError.
+
+        An fsync of the last process may have failed. Its bytes are then only in the cache, and no later fsync writes
+        them, so a power failure would leave a hole before all later writes. This comes before the loading, so that
+        whatever is loaded is on disk.
+        """
+        increments, ending = self._manifest.increments, self._manifest.ending
+        covered_bytes = 0 if ending is None else ending.size_bytes
+        for each in increments if ending is None else increments[-1:]:
+            if self._size_of(each.name) > covered_bytes:
+                self._server.log.notice(f"Writing {each.name} to disk again, because the last stop was not clean")
+                try:
+                    await overwrite_in_steps(self._host, self._directory / each.name, covered_bytes)
+                except OSError as error:
+                    remedy = "Make room on the disk, or repair it, and start the node again."
+                    raise AofError(f"Cannot write {each.name} to disk: {error.strerror}. {remedy}") from error
 
     def _permitted_repair(self) -> Repair:
         """A node cuts off damage by itself only if another node can have the rest."""

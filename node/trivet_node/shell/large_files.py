@@ -2,8 +2,11 @@
 
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Final
 
 from trivet_wire.host.host import Host
+
+_STEP_BYTES: Final = 1024 * 1024
 
 
 async def write_in_steps(host: Host, path: Path, chunks: Iterable[bytes]) -> None:
@@ -14,3 +17,16 @@ async def write_in_steps(host: Host, path: Path, chunks: Iterable[bytes]) -> Non
             disk.write_all(file, [chunk])
             await host.sleep(0)
         await host.wait_for_disk(lambda: disk.sync(file))
+
+
+async def overwrite_in_steps(host: Host, path: Path, start: int) -> None:
+    """Overwrite a file with its own bytes from offset `start` on, and fsync it. Raises OSError."""
+    disk = host.disk
+    with disk.open(path, "r+b") as file:
+        offset = file.seek(start)
+        while chunk := file.read(_STEP_BYTES):
+            file.seek(offset)
+            disk.write_all(file, [chunk])
+            offset += len(chunk)
+            await host.sleep(0)
+        await host.wait_for_disk(lambda: disk.sync(file, only_data=True))

@@ -27,15 +27,25 @@ class _Contents:
         self._synced_bytes = len(data)
         # What was synced, if it is no longer the beginning of `data`.
         self._overwritten: bytes | None = None
+        # The offsets of the bytes that only the cache has, and that no later sync will write.
+        self._holes: set[int] = set()
 
-    def change_from(self, offset: int) -> None:
+    def change(self, offset: int, end: int) -> None:
+        if self._holes:
+            self._holes = {each for each in self._holes if not offset <= each < end}
         if offset < self._synced_bytes and self._overwritten is None:
             self._overwritten = bytes(self.data[: self._synced_bytes])
 
     def sync(self) -> None:
         self._synced_bytes, self._overwritten = len(self.data), None
 
+    def forget_unsynced(self) -> None:
+        self._holes.update(range(self._synced_bytes, len(self.data)))
+
     def lose_unsynced(self, random: Random | None) -> None:
+        for offset in self._holes:
+            self.data[offset] = 0
+        self._holes.clear()
         if self._overwritten is None:
             kept = self._synced_bytes
             del self.data[kept if random is None else random.randint(kept, len(self.data)) :]
@@ -71,12 +81,14 @@ class Storage:
 
     While `write_error` or `sync_error` is an errno, such as ENOSPC or EIO, these calls fail. A sync takes `sync_ms`.
     `directory_error` is only for the syncs of directories. With `capacity_bytes`, a write that does not fit fails.
+    With `forgets_after_error`, a failed sync leaves its bytes only in the cache, as on Linux, until they are rewritten.
     """
 
     def __init__(self) -> None:
         self.write_error = 0
         self.sync_error = 0
         self.directory_error = 0
+        self.forgets_after_error = False
         self.sync_ms = 0.0
         self.capacity_bytes: int | None = None
         # The paths that each running process has claimed.
@@ -173,7 +185,7 @@ class _File(io.RawIOBase):
             data = data[: -offset % 64 if offset + len(data) > len(stored) else len(data)]
         if number and (number != errno.ENOSPC or not data):
             raise os_error(number)
-        self.contents.change_from(offset)
+        self.contents.change(offset, offset + len(data))
         stored[offset : offset + len(data)] = data
         self._offset = offset + len(data)
         return len(data)
@@ -185,7 +197,7 @@ class _File(io.RawIOBase):
     def truncate(self, size: int | None = None) -> int:
         self._disk.spend(0)
         size = self._offset if size is None else size
-        self.contents.change_from(size)
+        self.contents.change(size, len(self.contents.data))
         del self.contents.data[size:]
         return size
 
@@ -223,6 +235,8 @@ class SimulatedDisk(Disk):
     def _sync(self, entry: _Contents | _Directory) -> None:
         self.spend(self.storage.sync_ms)
         if self.storage.sync_error:
+            if self.storage.forgets_after_error and isinstance(entry, _Contents):
+                entry.forget_unsynced()
             raise os_error(self.storage.sync_error)
         entry.sync()
 
