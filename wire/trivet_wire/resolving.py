@@ -72,7 +72,10 @@ class Lookup:
         self._name = name
         name.late_at_s = name.late_at_s or self.started_s + name.took_s + _LATE_S
         self._late_at_s = max(name.late_at_s, self.started_s + _RETRY_S)
-        threading.Thread(target=self._run, args=(host,), name="trivet-lookup", daemon=True).start()
+        try:
+            threading.Thread(target=self._run, args=(host,), name="trivet-lookup", daemon=True).start()
+        except RuntimeError as error:
+            raise socket.gaierror(socket.EAI_AGAIN, str(error)) from error
 
     def patience_s(self) -> float | None:
         """Return None if there is no address to fall back on."""

@@ -250,7 +250,7 @@ class AofFiles(AofControl):
             aof.sync_ended(self._server, "")
 
     def _start_thread_sync(self) -> bool:
-        """Return False if the process has no free file descriptor. That is no failure of the disk."""
+        """Return False if the process can have no further descriptor or thread. That is no failure of the disk."""
         try:
             if self._thread is None:
                 self._thread = self._host.open_disk_thread()

@@ -581,6 +581,7 @@ class Reactor(SocketControl):
         stats = self.engine.server.stats
         stats.reads += 1
         if client.flags & PRIMARY != 0:
+            data = _with_waiting_bytes(entry, data)
             stats.replication_input_bytes += len(data)
         else:
             stats.input_bytes += len(data)
@@ -704,3 +705,18 @@ def _address_text(address: object) -> str:
 def _host(address: object) -> str:
     """Return the host of an address, or an empty string for a unix socket."""
     return str(address[0]) if isinstance(address, tuple) else ""
+
+
+def _with_waiting_bytes(entry: ClientSocket, data: bytes) -> bytes:
+    """After a full read, add what else the socket has. A replica that fsyncs for each read would fall behind.
+
+    With TLS, a call returns only one record. The next poll reports an error or the end of the stream again.
+    """
+    if len(data) < _READ_BYTES:
+        return data
+    parts, size_bytes = [data], len(data)
+    with contextlib.suppress(OSError):
+        while size_bytes < _READ_BYTES_MAX and (part := entry.sock.recv(_LONG_READ_BYTES)):
+            parts.append(part)
+            size_bytes += len(part)
+    return b"".join(parts)

@@ -44,7 +44,7 @@ def test_the_writes_after_a_restart_survive_a_power_failure(node, stops_cleanly)
 
 def test_a_node_does_not_start_until_the_disk_takes_its_file(node):
     fail_a_sync(node)
-    with pytest.raises(StartFailed, match="Cannot write appendonly.aof.1.incr.aof to disk: No space left"):
+    with pytest.raises(StartFailed, match=r"Cannot write \S+\.incr\.aof to disk: No space left"):
         node.restart()
     check_that_later_writes_survive(node)
 

@@ -1,5 +1,6 @@
 """The DiskThread of a real process. A pipe tells the poller that the work has ended."""
 
+import errno
 import os
 import threading
 from collections.abc import Callable
@@ -8,10 +9,15 @@ from queue import SimpleQueue
 
 class SystemDiskThread:
     def __init__(self) -> None:
+        """Raises OSError if the system allows no further descriptor or thread."""
         self._ended, self._ending = os.pipe()
         self._work: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
         self._error: Exception | None = None
-        threading.Thread(target=self._run, name="disk", daemon=True).start()
+        try:
+            threading.Thread(target=self._run, name="disk", daemon=True).start()
+        except RuntimeError as error:
+            self._close_pipe()
+            raise OSError(errno.EAGAIN, str(error)) from error
 
     def fileno(self) -> int:
         return self._ended
@@ -35,5 +41,8 @@ class SystemDiskThread:
             except Exception as error:
                 self._error = error
             os.write(self._ending, b"\0")
+        self._close_pipe()
+
+    def _close_pipe(self) -> None:
         os.close(self._ending)
         os.close(self._ended)

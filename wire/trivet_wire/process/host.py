@@ -1,5 +1,6 @@
 """The real host: the operating system, with trio for the tasks."""
 
+import errno
 import math
 import os
 import socket
@@ -80,7 +81,11 @@ class SystemHost(Host):
         return trio.open_nursery()
 
     async def wait_for_disk(self, work: Callable[[], T]) -> T:
-        return await trio.to_thread.run_sync(work, limiter=self._disk_threads)
+        try:
+            return await trio.to_thread.run_sync(work, limiter=self._disk_threads)
+        except RuntimeError as error:
+            # The system allows no further thread.
+            raise OSError(errno.EAGAIN, str(error)) from error
 
     def open_disk_thread(self) -> DiskThread:
         return SystemDiskThread()
