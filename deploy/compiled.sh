@@ -14,8 +14,7 @@ fi
 deploy/wheels.sh $venv/bin/python
 if [ ! -e $venv/installed ] || [ -n "$(find build/wheels/complete -newer $venv/installed)" ]; then
     # Without --force-reinstall, pip keeps an installed wheel of the same version.
-    # The first start writes the bytecode that it needs, which is a small part.
-    $venv/bin/pip install --quiet --no-compile --force-reinstall --no-deps build/wheels/trivet-*.whl
-    $venv/bin/pip install --quiet --no-compile --no-index --find-links build/wheels build/wheels/trivet-*.whl
+    $venv/bin/pip install --quiet --force-reinstall --no-deps build/wheels/trivet-*.whl
+    $venv/bin/pip install --quiet --no-index --find-links build/wheels build/wheels/trivet-*.whl
     touch $venv/installed
 fi
