@@ -75,7 +75,7 @@ class Lookup:
         try:
             threading.Thread(target=self._run, args=(host,), name="trivet-lookup", daemon=True).start()
         except RuntimeError as error:
-            raise socket.gaierror(socket.EAI_AGAIN, str(error)) from error
+            self.answer.set_exception(socket.gaierror(socket.EAI_AGAIN, str(error)))
 
     def patience_s(self) -> float | None:
         """Return None if there is no address to fall back on."""

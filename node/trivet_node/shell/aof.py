@@ -135,11 +135,24 @@ class AofFiles(AofControl):
         for each in increments if ending is None else increments[-1:]:
             if self._size_of(each.name) > covered_bytes:
                 self._server.log.notice(f"Writing {each.name} to disk again, because the last stop was not clean")
-                try:
-                    await overwrite_in_steps(self._host, self._directory / each.name, covered_bytes)
-                except OSError as error:
-                    remedy = "Make room on the disk, or repair it, and start the node again."
-                    raise AofError(f"Cannot write {each.name} to disk: {error.strerror}. {remedy}") from error
+                await self._store_again(self._directory / each.name, covered_bytes)
+
+    async def _store_again(self, path: Path, start: int) -> None:
+        while True:
+            try:
+                await overwrite_in_steps(self._host, path, start)
+                # The failed fsync can have been that of the directory.
+                self._disk.sync_directory(self._directory)
+                return
+            except OSError as error:
+                # On some file systems, overwriting needs new blocks.
+                if not self._has_made_room(error):
+                    reason = f"Cannot write {path.name} to disk: {error.strerror}"
+                    raise AofError(f"{reason}. Correct that, and start the node again.") from error
+
+    def _has_made_room(self, error: OSError) -> bool:
+        """If the disk is full, try to delete some of the history."""
+        return error.errno in (errno.ENOSPC, errno.EDQUOT) and self._generations.make_room()
 
     def _permitted_repair(self) -> Repair:
         """A node cuts off damage by itself only if another node can have the rest."""
@@ -227,7 +240,7 @@ class AofFiles(AofControl):
                 self._is_torn = True
                 with contextlib.suppress(OSError):
                     self._remove_torn_write()
-                if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not self._generations.make_room():
+                if not self._has_made_room(error):
                     raise
         steps = self._size // _WRITEBACK_STEP_BYTES
         self._size += size + len(lines)

@@ -22,7 +22,7 @@ async def write_in_steps(host: Host, path: Path, chunks: Iterable[bytes]) -> Non
 async def overwrite_in_steps(host: Host, path: Path, start: int) -> None:
     """Overwrite a file with its own bytes from offset `start` on, and fsync it. Raises OSError."""
     disk = host.disk
-    with disk.open(path, "r+b") as file:
+    with disk.open(path, "r+b") as file, disk.keeping_times(file):
         offset = file.seek(start)
         while chunk := file.read(_STEP_BYTES):
             file.seek(offset)

@@ -135,6 +135,21 @@ def test_nodes_share_a_directory_only_with_files_of_their_own(tmp_path, monkeypa
             first.start()
 
 
+@pytest.mark.long
+def test_a_failed_start_after_a_kill_keeps_the_time_of_the_append_only_file(tmp_path):
+    """A later start compares that time with the snapshot's."""
+    with plain_node(tmp_path) as node:
+        node.start()
+        assert node.call("SET", "k", "value") == node.call("SET", "later", "v") == b"OK"
+        node.kill()
+        [path] = tmp_path.glob("appendonlydir/*.incr.aof")
+        path.write_bytes(path.read_bytes().replace(b"value", b"wrong"))
+        before = path.stat().st_mtime_ns
+        with pytest.raises(RuntimeError, match=r"(?s)to disk again.*wrong checksum"):
+            node.start()
+        assert path.stat().st_mtime_ns == before
+
+
 REFUSING_DIRECTORIES = """
 import errno, os, runpy, stat
 

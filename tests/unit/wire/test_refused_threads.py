@@ -29,7 +29,7 @@ def test_the_thread_for_fsyncs(no_threads):
 
 def test_the_thread_of_a_lookup(no_threads):
     with pytest.raises(socket.gaierror, match="thread"):
-        start_lookup("localhost", 6379)
+        start_lookup("localhost", 6379).answer.result(0)
     no_threads.undo()
     assert start_lookup("localhost", 6379).answer.result(60)
 

@@ -101,6 +101,11 @@ class Disk(ABC):
         """Return when a file was last written, in Unix seconds; 0 if the disk keeps no times."""
         return 0.0
 
+    @contextlib.contextmanager
+    def keeping_times(self, file: BinaryIO) -> Iterator[None]:
+        """The writes in the block do not change modified_s()."""
+        yield
+
     def keep_permissions(self, file: BinaryIO, path: Path) -> None:  # noqa: B027 (a disk need not have permissions)
         """Give a new file the permissions of the file at `path`, if there is one."""
 

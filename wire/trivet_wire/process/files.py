@@ -140,6 +140,16 @@ class SystemDisk(Disk):
         """Open a file or directory with os.open(). Return a descriptor that stays open until this process ends."""
         return os.open(path, flags, _NEW_FILE_MODE)
 
+    @contextlib.contextmanager
+    def keeping_times(self, file: BinaryIO) -> Iterator[None]:
+        before = os.fstat(file.fileno())
+        try:
+            yield
+        finally:
+            # Only the owner may set them.
+            with contextlib.suppress(PermissionError):
+                os.utime(file.fileno(), ns=(before.st_atime_ns, before.st_mtime_ns))
+
     def keep_permissions(self, file: BinaryIO, path: Path) -> None:
         if path.exists():
             os.fchmod(file.fileno(), stat.S_IMODE(path.stat().st_mode))
