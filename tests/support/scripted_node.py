@@ -50,13 +50,16 @@ class _StandingClock(MachineClock):
 
 class _Client(Connection):
     def __init__(self, node):
-        self._world = node.world
+        self._node, self._world = node, node.world
         self.socket = node.world.clients.interface.connect((node.address, node.port))
 
     def send(self, data):
         data = data.encode() if isinstance(data, str) else data
         assert self.socket.send(data) == len(data)
         self._world.run(1)
+        # A command can wait for the fsync of the disk's thread, which takes up to a millisecond.
+        if self._node.is_up and self._node.host.is_blocked:
+            self._world.run(1)
         return self.read_bytes()
 
     def read_bytes(self):
