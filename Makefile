@@ -14,7 +14,7 @@ help:
 	@echo "make demo      start a cluster, kill a primary, watch the failover"
 	@echo "make up        compile Trivet and start a cluster; OPTIONS=... go to \`trivet up\`"
 	@echo "make compiled  only compile Trivet, and install it into .venv-compiled"
-	@echo "make tuned     the same with a profile from a training: faster, and takes about 25 minutes"
+	@echo "make tuned     the same with a profile from a training: faster, and takes about ten minutes"
 	@echo "make drills    break Trivet and Redis in all ways, and write the results to docs/drill-results.md"
 	@echo "make test      run the quick tests, in about four minutes; AREA=proxy runs those of an area"
 	@echo "make test-all  also run lint and the long, compiled and container tests; RESUME=1 continues a run"

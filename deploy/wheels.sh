@@ -41,7 +41,7 @@ show_progress() {
 }
 
 if [ "$tuned" = 1 ]; then
-    echo "Compiling Trivet, training it, and compiling it again: this takes about 25 minutes on two processors."
+    echo "Compiling Trivet, training it, and compiling it again: this takes about ten minutes on two processors."
 else
     echo "Compiling Trivet with mypyc: this takes about three minutes on two processors."
 fi
