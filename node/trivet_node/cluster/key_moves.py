@@ -3,9 +3,9 @@
 The keys of a MIGRATE without replies may have arrived at the target, or may arrive at any later time. A late one would
 overwrite a newer value. An early one would reappear, by ASK, when a client deletes the key on the source.
 
-    fence     The source begins each MIGRATE with FENCE and a rising number. The target then closes the earlier
+    fence     The source begins each attempt with FENCE and a rising number. The target then closes the earlier
               connection of that shard. It refuses a FENCE with an older number or epoch, or of a replaced primary.
-    doubt     The keys of a failed MIGRATE are in doubt. With a ledger, so are all keys of migrating slots on a primary
+    doubt     The keys of a failed attempt are in doubt. With a ledger, so are all keys of migrating slots on a primary
               that begins to serve. The source refuses to change such a key, and sends no client to the target for it.
     discard   The source sends a FENCE that names these keys. The target deletes its copies. Its reply ends the doubt.
 

@@ -21,11 +21,15 @@ NOT_READ: Final = 3
 
 @final
 class MigrateResult:
-    """The replies of a target instance, one line each without its end. If lines are missing, `outcome` says why."""
+    """The replies of a target instance, one line each without its end. If lines are missing, `outcome` says why.
 
-    def __init__(self, outcome: int, lines: list[bytes]) -> None:
+    `was_closed`: the connection has ended before the first reply. The target may have run the requests all the same.
+    """
+
+    def __init__(self, outcome: int, lines: list[bytes], was_closed: bool = False) -> None:
         self.outcome: int = outcome
         self.lines: list[bytes] = lines
+        self.was_closed: bool = was_closed
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)

@@ -1,8 +1,7 @@
 """Connections to the target instances of MIGRATE. As in Redis, the whole node waits for their replies.
 
 A connection is kept for some time, because a client often migrates many keys in a row. The target may close it in the
-meantime. If it fails before the first reply, the requests are sent again on a new connection.
-(Redis: cluster.c migrateGetSocket, migrateCommand.)
+meantime, which only the next request shows. (Redis: cluster.c migrateGetSocket, migrateCommand.)
 """
 
 import contextlib
@@ -33,22 +32,19 @@ class MigrateConnections(MigrateControl):
     def send(self, host: str, port: int, requests: bytes, reply_count: int, timeout_ms: int) -> MigrateResult:
         address = (host, port)
         timeout_s = timeout_ms / MS_PER_S
-        for _ in range(2):
-            kept = self._kept.pop(address, None)
-            try:
-                connection = kept[0] if kept else self._connect(address, timeout_s)
-            except ConnectionRefusedError:
-                # Redis connects without blocking, so that the write fails.
-                return MigrateResult(NOT_WRITTEN, [])
-            except OSError:
-                return MigrateResult(NOT_CONNECTED, [])
-            result, timed_out = _exchange(self._host, connection, requests, reply_count, timeout_s)
-            if result.outcome == ANSWERED:
-                self._keep(address, connection)
-                return result
+        kept = self._kept.pop(address, None)
+        try:
+            connection = kept[0] if kept else self._connect(address, timeout_s)
+        except ConnectionRefusedError:
+            # Redis connects without blocking, so that the write fails.
+            return MigrateResult(NOT_WRITTEN, [])
+        except OSError:
+            return MigrateResult(NOT_CONNECTED, [])
+        result = _exchange(self._host, connection, requests, reply_count, timeout_s)
+        if result.outcome == ANSWERED:
+            self._keep(address, connection)
+        else:
             connection.close()
-            if timed_out or result.lines:
-                break
         return result
 
     def close_unused(self) -> None:
@@ -76,8 +72,8 @@ class MigrateConnections(MigrateControl):
 
 def _exchange(
     host: Host, connection: socket.socket, requests: bytes, reply_count: int, timeout_s: float
-) -> tuple[MigrateResult, bool]:
-    """Send the requests and receive the replies. Return the result, and whether it timed out."""
+) -> MigrateResult:
+    """Send the requests and receive the replies."""
     lines: list[bytes] = []
     outcome = NOT_WRITTEN
     try:
@@ -96,11 +92,11 @@ def _exchange(
                 # Only a part of a TLS record has arrived.
                 continue
             if not data:
-                return MigrateResult(outcome, lines), False
+                return MigrateResult(outcome, lines, was_closed=not lines)
             *complete, rest = (rest + data).split(b"\r\n")
             lines += complete
     except TimeoutError:
-        return MigrateResult(outcome, lines), True
+        return MigrateResult(outcome, lines)
     except OSError:
-        return MigrateResult(outcome, lines), False
-    return MigrateResult(ANSWERED, lines), False
+        return MigrateResult(outcome, lines, was_closed=not lines)
+    return MigrateResult(ANSWERED, lines)

@@ -2,6 +2,7 @@
 
 A key is deleted here after the other node has acknowledged it. If the acknowledgement is lost, both nodes have the key;
 cluster/key_moves.py makes that harmless while its slot is migrating.
+If the connection ends before the first reply, as a kept one does, MIGRATE tries once more on a new one.
 The deletions are propagated. (Redis: cluster.c migrateCommand.)
 """
 
@@ -106,12 +107,10 @@ def migrate(server: Server, client: Client, arguments: list[bytes]) -> None:
         preamble.insert(0, encode_command([b"AUTH", *options.credentials]))
     payloads = _payloads(server, values, options, preamble)
     restores = [_restore_request(server, client, *pair, options) for pair in zip(keys, payloads, strict=True)]
-    fence = b"" if options.copy else fencing.request(server, keys[0])
-    requests = [*preamble, fence, *restores] if fence else preamble + restores
     server.reach(_SENDING)
-    result = options.send(server, requests)
-    if fence:
-        result = _check_fence(server, client, keys, result, len(preamble))
+    result = _send_keys(server, client, options, keys, preamble, restores)
+    if result.was_closed:
+        result = _send_keys(server, client, options, keys, preamble, restores)
     if result.outcome == NOT_CONNECTED:
         raise CommandError(_IO_ERRORS[NOT_CONNECTED])
     refused = [line[1:] for line in result.lines if line.startswith(b"-")]
@@ -131,6 +130,8 @@ def _payloads(server: Server, values: list[object], options: MigrateOptions, pre
     is_short = server.config.rdb_short_back_lengths
     if not is_short and any(map(depends_on_reader, values)):
         result = options.send(server, preamble + back_lengths.QUESTIONS)
+        if result.was_closed:
+            result = options.send(server, preamble + back_lengths.QUESTIONS)
         if result.outcome != ANSWERED:
             raise CommandError(_IO_ERRORS[result.outcome])
         is_short = back_lengths.is_short_by_replies(result.lines[len(preamble) :])
@@ -139,27 +140,40 @@ def _payloads(server: Server, values: list[object], options: MigrateOptions, pre
         yield dump_value(value, server.encoding_limits, server.config.rdbcompression, is_short)
 
 
-def _check_fence(
-    server: Server, client: Client, keys: list[bytes], result: MigrateResult, preamble: int
+def _send_keys(
+    server: Server,
+    client: Client,
+    options: MigrateOptions,
+    keys: list[bytes],
+    preamble: list[bytes],
+    restores: list[bytes],
 ) -> MigrateResult:
-    """Doubt the keys that may stay on both nodes. Return the result without the reply to FENCE. Raises CommandError."""
+    """Make one attempt, and doubt the keys that may stay on both nodes. Raises CommandError.
+
+    Each attempt has its own FENCE, because an error in a later one does not show that an earlier one had no effect.
+    The result lacks the reply to FENCE.
+    """
+    fence = b"" if options.copy else fencing.request(server, keys[0])
+    if not fence:
+        return options.send(server, preamble + restores)
+    result = options.send(server, [*preamble, fence, *restores])
     assert server.cluster is not None
     state = server.cluster.state
     moves, database = state.key_moves, client.database.index
-    replies = result.lines[preamble + 1 :]
-    if replies and result.lines[preamble] != b"+OK" and moves.is_discarding and moves.has_doubt(database, keys):
+    first_replies, replies = result.lines[: len(preamble)], result.lines[len(preamble) + 1 :]
+    if replies and result.lines[len(preamble)] != b"+OK" and moves.is_discarding and moves.has_doubt(database, keys):
         # Without the fence, a request to discard these keys could arrive after them.
         fencing.doubt(state, database, keys)
         raise CommandError(b"TRYAGAIN The target of the slot has not yet deleted its copy of the key")
     restored = [key for key, reply in zip(keys, replies, strict=False) if not reply.startswith(b"-")]
-    if _has_error(result.lines[:preamble]):
+    if _has_error(first_replies):
         # The target has run RESTORE although it has refused AUTH or SELECT. The keys stay here, too.
         fencing.doubt(state, database, restored)
     else:
         for key in restored:
             moves.forget(database, key)
     fencing.doubt(state, database, keys[len(replies) :])
-    return MigrateResult(result.outcome, result.lines[:preamble] + replies)
+    return MigrateResult(result.outcome, first_replies + replies, result.was_closed)
 
 
 def _has_error(lines: list[bytes]) -> bool:

@@ -26,6 +26,7 @@ class Link(MigrateControl):
     def __init__(self, target: BusNode) -> None:
         self.target = target
         self.timely: int | None = None
+        self.closes = False
         self.late: list[tuple[Connection, bytes]] = []
 
     def send(self, host: str, port: int, requests: bytes, reply_count: int, timeout_ms: int) -> MigrateResult:
@@ -37,7 +38,7 @@ class Link(MigrateControl):
         connection.send(b"".join(parts[: self.timely]))
         self.late.append((connection, b"".join(parts[self.timely :])))
         self.timely = None
-        return MigrateResult(NOT_READ, [])
+        return MigrateResult(NOT_READ, [], self.closes)
 
     def deliver_late(self) -> None:
         for connection, data in self.late:
@@ -97,6 +98,15 @@ def test_a_late_key_overwrites_nothing(timely, fails_over, is_finished):
     assert move.source.run(MIGRATE) == b"OK"
     if is_finished:
         move.target.run(f"CLUSTER SETSLOT {SLOT} NODE {move.target.id}")
+    assert move.ask_target("SET b new") == b"OK"
+    move.link.deliver_late()
+    assert move.ask_target("GET b") == b"new"
+
+
+def test_a_late_first_attempt_overwrites_nothing_after_the_second_one():
+    move = Move()
+    move.link.timely, move.link.closes = 0, True
+    assert move.source.run(MIGRATE) == b"OK"
     assert move.ask_target("SET b new") == b"OK"
     move.link.deliver_late()
     assert move.ask_target("GET b") == b"new"

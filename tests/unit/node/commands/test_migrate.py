@@ -36,6 +36,13 @@ def node() -> MigratingNode:
     return MigratingNode()
 
 
+@pytest.mark.parametrize(("was_closed", "attempts"), [(False, 1), (True, 2)])
+def test_one_more_attempt_after_the_end_of_the_connection(node: MigratingNode, was_closed, attempts) -> None:
+    node.host.migrate_result = MigrateResult(NOT_READ, [], was_closed)
+    assert str(node.call("MIGRATE", "there", 7000, "a", 0, 100)).startswith("IOERR")
+    assert len(node.sent()) == attempts
+
+
 def test_a_script_that_its_client_may_repeat_moves_no_key(node: MigratingNode) -> None:
     node.host.migrate_result = MigrateResult(ANSWERED, [b"+OK", b"+OK"])
     request = "EVAL", "return redis.call('MIGRATE', 'there', 7000, KEYS[1], 0, 100)", 1, "a"

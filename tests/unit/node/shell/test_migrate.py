@@ -69,25 +69,19 @@ def answer_twice(connection: socket.socket) -> None:
 
 def test_connections_are_kept(connections: MigrateConnections) -> None:
     listener = Listener(answer_twice, answer_once)
-    for _ in range(3):
-        # The third exchange finds that the target has closed the reused connection.
-        result = connections.send(HOST, listener.port, b"PING\r\n", 2, TIMEOUT_MS)
-        assert (result.outcome, result.lines) == (ANSWERED, [b"+OK", b"-ERR no"])
+    results = [connections.send(HOST, listener.port, b"PING\r\n", 2, TIMEOUT_MS) for _ in range(4)]
+    # The third exchange finds that the target has closed the reused connection.
+    assert results.pop(2).was_closed
+    assert [(each.outcome, each.lines) for each in results] == [(ANSWERED, [b"+OK", b"-ERR no"])] * 3
     assert listener.accepted == 2
     listener.stop()
 
 
-def test_one_more_attempt(connections: MigrateConnections) -> None:
-    listener = Listener(hang_up, hang_up)
-    assert connections.send(HOST, listener.port, b"PING\r\n", 1, TIMEOUT_MS).outcome == NOT_READ
-    assert listener.accepted == 2
-    listener.stop()
-
-
-def test_no_more_attempt_once_something_was_answered(connections: MigrateConnections) -> None:
-    listener = Listener(answer_half)
+@pytest.mark.parametrize(("answer", "lines"), [(hang_up, []), (answer_half, [b"+OK"])])
+def test_only_an_end_before_the_first_reply_permits_another_attempt(connections, answer, lines) -> None:
+    listener = Listener(answer)
     result = connections.send(HOST, listener.port, b"PING\r\n", 2, TIMEOUT_MS)
-    assert (result.outcome, result.lines) == (NOT_READ, [b"+OK"])
+    assert (result.outcome, result.lines, result.was_closed) == (NOT_READ, lines, not lines)
     listener.stop()
 
 
@@ -95,7 +89,8 @@ def test_silence(connections: MigrateConnections) -> None:
     # The listener does not accept, but the kernel connects.
     with socket.create_server((HOST, 0)) as silent:
         port = silent.getsockname()[1]
-        assert connections.send(HOST, port, b"PING\r\n", 1, 50).outcome == NOT_READ
+        result = connections.send(HOST, port, b"PING\r\n", 1, 50)
+    assert (result.outcome, result.was_closed) == (NOT_READ, False)
 
 
 def test_an_unreachable_target_is_an_error(connections: MigrateConnections) -> None:
