@@ -9,6 +9,7 @@ from trivet_deploy.drills.recording import Kind, Operation
 from trivet_deploy.internal.selftest.load import Load
 from trivet_deploy.internal.selftest.load.copies import check_copies
 from trivet_deploy.internal.selftest.load.history import History, check_expiry, check_log, check_queue, check_register
+from trivet_deploy.internal.selftest.load.links import Link
 from trivet_deploy.internal.selftest.load.workloads import WORKLOADS
 from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.rules import watch_rules
@@ -17,6 +18,7 @@ from trivet_deploy.internal.selftest.seeds.strike import Promise, Scene, Strike
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.machine import BrokenRule
 from trivet_node.server.failover.roles import PROMOTED
+from trivet_wire.connection import encode_request
 from trivet_wire.slots import key_slot
 
 pytestmark = pytest.mark.long
@@ -79,6 +81,31 @@ def test_an_impossible_history_is_refused(check, steps, kind):
         history.add(operation, check)
     with pytest.raises(BrokenRule, match=f"^{kind}:"):
         history.check()
+
+
+@pytest.mark.parametrize(
+    ("unsent", "is_noticed"),
+    [("HDEL", False), ("PING", False), ("HSET", True), ("HSET HDEL", True)],
+)
+def test_a_reply_may_precede_only_later_mentions_of_its_value_in_the_stream(simulate, unsent, is_noticed):
+    """The field has expired while its reply was held, and large values have pushed the write out of the backlog."""
+    system = simulate(Deployment(appendfsync="always", settings={"repl-backlog-size": "16kb"}))
+    primary = system.nodes[0]
+    (replica,) = primary.server.replication.replicas.connected
+    assert system.call(primary, "HSET", "key", f"{A},", "x") == 1
+    assert system.call(primary, "SET", "large", "x" * 100_000) == b"OK"
+    link = Link(system.operator, primary, system.operator.complete(system.operator.open_stream(primary.address, 6379)))
+    link.value = A.encode()
+    check_stream = link.socket.other.send_watcher
+
+    def check_with_unsent_commands():
+        replica.client.reply.raw(b"".join(encode_request([name, "key", f"{A},"]) for name in unsent.split()))
+        check_stream()
+        replica.client.reply.take()
+
+    link.socket.other.send_watcher = check_with_unsent_commands
+    with pytest.raises(BrokenRule, match="reply before the stream") if is_noticed else contextlib.nullcontext():
+        assert system.operator.complete(link.call(["PING"])) == b"PONG"
 
 
 def test_a_loss_without_a_fault_is_noticed_without_the_promise(simulate):

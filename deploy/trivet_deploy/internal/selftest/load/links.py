@@ -13,8 +13,11 @@ from trivet_node.replication.replicas import ONLINE
 from trivet_wire.connection import Argument, Connection, ErrorReply, Reply, encode_request
 from trivet_wire.host.sockets import READABLE
 from trivet_wire.host.streams import Stream
+from trivet_wire.reply_reader import INCOMPLETE, reply_reader
 
 ABORTED: Final = "a watched key has changed"
+# In a stream, these only repeat the value of an earlier write: a deletion, a receipt (PING), or a key that moves.
+_REPEATING: Final = frozenset([b"DEL", b"UNLINK", b"HDEL", b"PING", b"RESTORE", b"RESTORE-ASKING", b"CLUSTER"])
 
 Request = Sequence[Argument]
 
@@ -49,9 +52,7 @@ class Link:
                 continue
             unsent = replica.client.reply.take()
             replica.client.reply.raw(unsent)
-            # Only the first mention is the write. A later deletion or receipt can name the value again.
-            backlog, count = replication.backlog, unsent.count(value)
-            if count != 0 and (backlog is None or backlog.since(backlog.first_offset()).count(value) <= count):
+            if value in unsent and _has_write(unsent, value):
                 text = f"{self.node} has not sent {self.value.decode()} to {replica.name()}"
                 self.node.world.fail(BrokenRule(f"reply before the stream: {text}"))
 
@@ -74,6 +75,14 @@ class Link:
         if is_transaction and replies[-1] is None:
             raise ErrorReply(ABORTED)
         return replies[-1][-1] if is_transaction else replies[-1]
+
+
+def _has_write(stream: bytes, value: bytes) -> bool:
+    """Return whether a part of a replication stream has the write of a value."""
+    reader = reply_reader()
+    reader.feed(stream)
+    commands = [each for each in iter(reader.gets, INCOMPLETE) if isinstance(each, list)]
+    return any(value in word for name, *words in commands if name.upper() not in _REPEATING for word in words)
 
 
 class Links:
