@@ -6,6 +6,7 @@ it is promoted, and the target would delete acknowledged writes. The rules:
     replicate   The ledger travels with each lease request. No later output leaves before all members have saved it.
     restore     A promoted or restarted primary has the slots and open slots of its ledger.
     keep        A claim of another shard takes no slot of the ledger. The primary answers it with a newer epoch.
+                It also outdates a former primary of its own shard that has the same epoch, and may be silent for good.
                 A slot that moves key by key follows the claim of its target when it is empty.
     offer       Slots are in the ledger as offered before a target may claim them. Every primary of the source holds
                 their requests until the target's primary has told the outcome, in a reply that its members have stored.
@@ -130,10 +131,23 @@ def note_claim(state: ClusterState, epoch: int, contested: int) -> None:
         state.table.contested_epoch = max(state.table.contested_epoch, epoch)
 
 
+def is_contested(state: ClusterState) -> bool:
+    """Return whether defend() has a claim to outdate."""
+    return state.myself.is_voter() and _rival_epoch(state) >= state.myself.config_epoch
+
+
+def _rival_epoch(state: ClusterState) -> int:
+    """Return the greatest epoch among the noted claims and the former primaries of this shard that still have slots."""
+    myself = state.myself
+    rivals = [node for node in state.voters() if node is not myself and same_shard(node, myself)]
+    return max([state.table.contested_epoch, *[node.config_epoch for node in rivals if state.table.ledger]])
+
+
 def defend(state: ClusterState) -> bool:
-    """Outdate the claims that note_claim() has noted. Return whether there were any. This node needs the leases."""
-    epoch, state.table.contested_epoch = state.table.contested_epoch, NEVER
-    if epoch < state.myself.config_epoch or not state.myself.is_voter():
+    """Outdate the claims of rivals. Return whether there were any. This node needs the leases."""
+    epoch, has_rival = _rival_epoch(state), is_contested(state)
+    state.table.contested_epoch = NEVER
+    if not has_rival:
         return False
     take_epoch(state, EpochCause.DEFENCE, max(epoch, greatest_epoch(state)) + 1)
     state.log("warning", f"Another node claims slots of this one: keeping them with epoch {state.myself.config_epoch}")

@@ -42,9 +42,9 @@ def abandoned(state: ClusterState, staged: int) -> int:
     if table.spared and _can_ask_all_shards(state):
         expected |= table.spared
     for owner in state.voters() if expected else ():
-        # It cannot be asked, and its shard may still have the keys.
+        # It cannot be asked, and its shard may still have the keys, unless that is this node's own shard.
         if owner.flags & FAIL != 0 and slot_ledger.present_primary(state, owner.id) is owner:
-            expected &= ~owner.slots
+            expected &= ~owner.slots | left
     return (expected & (table.unclaimed | ~table.assigned)) | _left_to_predecessor(state)
 
 

@@ -3,7 +3,6 @@
 from trivet_node.cluster import confirmation, slot_ledger
 from trivet_node.cluster.claims import abandoned_slots
 from trivet_node.cluster.claims.ownership import give_up
-from trivet_node.cluster.nodes import NEVER
 from trivet_node.cluster.slots import slots_in
 from trivet_node.cluster.state import ClusterState
 from trivet_node.server.slot_migration import imports
@@ -28,7 +27,7 @@ def _needs_leases(server: Server, state: ClusterState) -> bool:
     """Return whether slots move or are contested. Only a primary that has its leases decides about them."""
     table = state.table
     is_moving = bool(server.slot_exports or server.slot_imports or table.migrating or table.importing)
-    return is_moving or table.spared != 0 or table.claimed_by_target != 0 or table.contested_epoch != NEVER
+    return is_moving or table.spared != 0 or table.claimed_by_target != 0 or slot_ledger.is_contested(state)
 
 
 def _ask_for_agreements(server: Server, state: ClusterState) -> bool:
