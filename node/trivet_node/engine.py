@@ -42,7 +42,6 @@ from trivet_node.keyspace.prefetch import PREFETCHED_KEYS_MAX, Prefetcher, is_wo
 from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.references import LARGE_BYTES
 from trivet_node.replication.primary_link import PrimaryLinkState
-from trivet_node.replication.recent_writes import RecentWrites
 from trivet_node.replication.writes import is_write
 from trivet_node.server import cron
 from trivet_node.server.checks import end_frozen_view
@@ -56,10 +55,12 @@ from trivet_node.server.execution.execute import abandon_command, call, call_obs
 from trivet_node.server.memory.eviction import free_memory
 from trivet_node.server.monitoring.client_lines import describe
 from trivet_node.server.monitoring.metrics import count_queued_command
+from trivet_node.server.persistence import aof
 from trivet_node.server.persistence.snapshots import replace_snapshot
 from trivet_node.server.propagation import feed_stream
 from trivet_node.server.replication import divergence
 from trivet_node.server.replication.replica import send_acknowledgement
+from trivet_node.server.replication.wait import unblock_satisfied_waits
 from trivet_node.server.search.redis_changes import commands_of_redis
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import (
@@ -115,7 +116,6 @@ class Engine:
         # The clients whose turn has ended before their requests.
         self.unfinished: deque[Client] = deque()
         self._prefetcher: Prefetcher = Prefetcher()
-        self._recent_writes: RecentWrites = server.propagation.recent
         self._held_replies: HeldReplies = server.held_replies
 
     def feed(self, client: Client, data: bytes) -> None:
@@ -192,10 +192,7 @@ class Engine:
                         self._prefetch(client, arguments)
                         until_prefetch = _PREFETCHED_REQUESTS
                     command = self._recent_command if arguments[0] == self._recent_name else self._look_up(arguments)
-                    # The members may also lack a part of the stream that is no write, such as a PING.
-                    recent = self._recent_writes
-                    may_hold = recent.is_on and (recent.has_unconfirmed or self._held_replies.must_hold)
-                    if may_hold and command is not None and command.reads_named_keys:
+                    if self._held_replies.is_active and command is not None and command.reads_named_keys:
                         begin: i64 = len(client.reply)
                         self._dispatch(client, command, arguments)
                         note_read(self.server, client, command, arguments, begin)
@@ -228,7 +225,7 @@ class Engine:
             is_done = busy.answer(self.server, client)
         except ProtocolError as error:
             self._refuse_bytes(client, error)
-        if self.server.held_replies.is_on and len(client.reply) != begin:
+        if self.server.held_replies.is_active and len(client.reply) != begin:
             let_pass(client, begin)
         if not is_done:
             self._await_turn(client)
@@ -281,7 +278,7 @@ class Engine:
                     keys = arguments[spec.begin : PREFETCHED_KEYS_MAX * spec.step : spec.step]
                     self._prefetcher.load(client.database.table, keys, command.flags & DENYOOM != 0)
         checks = server.checks
-        if command.is_dataless and server.held_replies.is_on:
+        if command.is_dataless and server.held_replies.is_active:
             self._execute_checked(client, command, arguments)
         elif (client.flags & SPECIAL == 0 or _is_surely_permitted(client, command, arguments)) and (
             checks == 0 or (checks == CHECK_CLUSTER and self._is_served_here(client, command, arguments))
@@ -369,7 +366,7 @@ class Engine:
         outer_caller = server.caller
         server.caller = client
         begin: i64 = len(client.reply)
-        passes = server.held_replies.is_on and _shows_no_data(client, command, arguments, refused)
+        passes = server.held_replies.is_active and _shows_no_data(client, command, arguments, refused)
         client.runs_dataless_request = passes and begin == client.dataless_bytes
         skip = _take_skip(client)
         is_silent = skip or client.flags & SILENT != 0
@@ -386,7 +383,7 @@ class Engine:
             server.blocking.skip_reply(client)
         if passes:
             let_pass(client, begin)
-        elif is_silent and server.held_replies.is_on:
+        elif is_silent and server.held_replies.is_active:
             client.omit_reply()
         client.runs_dataless_request = False
         server.caller = outer_caller
@@ -444,7 +441,7 @@ class Engine:
             return
         begin: i64 = len(client.reply)
         self._refuse_request(client, _unknown_command_error(self._table, arguments))
-        if self.server.held_replies.is_on:
+        if self.server.held_replies.is_active:
             let_pass(client, begin)
 
     def tick(self, now_ms: int) -> bool:
@@ -458,6 +455,12 @@ class Engine:
         if self.server.snapshots.must_be_replaced:
             replace_snapshot(self.server)
         return more
+
+    def disk_work_ended(self) -> None:
+        """Do what has waited for the disk, apart from output."""
+        aof.rewrite_if_due(self.server)
+        unblock_satisfied_waits(self.server)
+        self.resume_released()
 
     def apply_early_stream(self) -> None:
         """Apply what this replica has read ahead during a long command."""
@@ -566,7 +569,7 @@ class Engine:
 
 
 def _shows_no_data(client: Client, command: Command, arguments: list[bytes], refused: bytes | None) -> bool:
-    """Return whether the reply to a request need not wait for the members of synchronous replication."""
+    """Return whether the reply to a request need not wait until earlier writes are stored."""
     if refused is not None:
         return not shows_missing_key(refused)
     is_queued = client.flags & IN_TRANSACTION != 0 and command.name not in _NOT_QUEUED

@@ -10,7 +10,7 @@ from tests.support.snapshots import snapshot_of
 from trivet_node.clients.client import Client
 from trivet_node.cluster.effects import Effect
 from trivet_node.cluster.slot_export import Export
-from trivet_node.persistence.aof import OFF
+from trivet_node.persistence.aof import OFF, ON
 from trivet_node.server.drivers import (
     NOT_WRITTEN,
     AofControl,
@@ -240,18 +240,26 @@ class FakeAof(AofControl):
     def start_sync(self) -> None:
         self.host.actions.append("start sync")
 
-    def finish_sync(self) -> str:
-        self.host.actions.append("finish sync")
-        return ""
+    def finish_sync(self) -> None:
+        assert self.host.server is not None
+        if self.host.server.aof.is_syncing:
+            self.host.aof_synced = b"".join(self.host.aof_files)
+            aof.sync_ended(self.host.server, "")
 
     def give_up(self) -> None:
         raise SystemExit(1)
 
     def start_rewrite(self) -> bool:
         self.host.actions.append("rewrite aof")
-        if self.host.can_fork:
+        assert self.host.server is not None
+        if self.host.can_fork and self.host.server.aof.state != ON:
             self.host.aof_files.append(b"")
         return self.host.can_fork
+
+    def switch_file(self) -> None:
+        assert self.host.server is not None
+        self.host.aof_files.append(b"")
+        aof.file_switched(self.host.server, "")
 
     def stop_rewrite(self) -> None:
         self.host.actions.append("stop rewrite")

@@ -11,6 +11,7 @@ from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedNod
 
 TICK_MS = 100
 _LIMIT_MS = 10_000
+_DISK_WAIT_MS = 20
 _SETTINGS = {"appendonly": "yes", "save": "", "enable-debug-command": "yes", "repl-diskless-sync-delay": 0}
 
 
@@ -56,11 +57,15 @@ class _Client(Connection):
     def send(self, data):
         data = data.encode() if isinstance(data, str) else data
         assert self.socket.send(data) == len(data)
-        self._world.run(1)
-        # A command can wait for the fsync of the disk's thread, which takes up to a millisecond.
-        if self._node.is_up and self._node.host.is_blocked:
-            self._world.run(1)
+        self._world.run(0.875)
+        # Each fsync of a disk's thread takes up to a millisecond.
+        self._world.run_until(lambda: not self._waits_for_disk(), _DISK_WAIT_MS, 1)
+        self._world.run(0.125)
         return self.read_bytes()
+
+    def _waits_for_disk(self):
+        node = self._node
+        return node.is_up and (node.host.is_blocked or not node.server.held_replies.is_drained())
 
     def read_bytes(self):
         with contextlib.suppress(BlockingIOError):

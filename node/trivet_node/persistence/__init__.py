@@ -15,7 +15,6 @@ snapshots.py                   save points, and the state of the last snapshots
 aof.py aof_rewrites.py         when to write, sync and rewrite the append-only file
 aof_buffer.py                  what waits to be written to it
 shared_syncs.py                whether that write waits for more clients
-unsaved_writes.py              the writes that a full disk has refused
 aof_manifest.py                the list of its files
 aof_history.py aof_marks.py    its earlier generations; the times and events in its files
 aof_tail.py                    whether a crash has cut off its end

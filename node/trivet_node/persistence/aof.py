@@ -3,11 +3,17 @@
     OFF --switch_on()--> WAITS_FOR_BASE --rewrite_ended()--> ON --close()--> OFF
 
 Methods return effects. server/persistence/aof.py performs them in order, and reports each with done() or failed().
-Both return further effects, which come before the remaining ones. Every error of the disk goes through failed():
+Both return further effects, which come before the remaining ones.
+
+Writes to the file have numbers, and stored_write() tells how far the disk has come. One fsync at a time runs in the
+background. The entries that arrive meanwhile stay in the buffer, and share the next write and the next fsync. So a
+power failure tears only one write. Primaries, replicas and single nodes all work like this.
+
+Every error of the disk goes through failed():
 
     failed effect       result
-    WRITE               the buffer stays; clients cannot write until a retry succeeds; see also unsaved_writes.py
-    SYNC, START_SYNC    clients cannot write until a sync succeeds; the files have a gap; with `always`, EXIT
+    WRITE               the buffer stays; clients cannot write until a retry succeeds; see also full_disk.py
+    SYNC, START_SYNC    the files have a gap; clients cannot write until a rewrite has closed it; with `always`, EXIT
     START_REWRITE       the old files stay; a rewrite that is needed is tried again, within a minute
     USE_SNAPSHOT        a rewrite writes the base file instead
 
@@ -27,7 +33,6 @@ from trivet_node.persistence.aof_marks import TIME_LINE
 from trivet_node.persistence.aof_rewrites import Rewrites
 from trivet_node.persistence.aux_fields import NO_POINT
 from trivet_node.persistence.shared_syncs import SharedSyncs
-from trivet_node.persistence.unsaved_writes import UnsavedWrites
 from trivet_wire.units import MS_PER_MINUTE, MS_PER_S
 
 OFF: Final = 0
@@ -38,11 +43,11 @@ ON: Final = 2
 # The kinds of effects.
 # Append the buffer to the file for commands.
 WRITE: Final = 0
-# Sync that file while the node waits.
+# Sync that file while the node waits. No other sync may be running.
 SYNC: Final = 1
-# Sync it beside the event loop, then call sync_ended().
+# Sync it in the background, then call sync_ended().
 START_SYNC: Final = 2
-# Begin a new file for commands. Write a base file beside the event loop, then call rewrite_ended().
+# Write a base file in the background, then call rewrite_ended(). Later entries belong into a new file for commands.
 START_REWRITE: Final = 3
 STOP_REWRITE: Final = 4
 # Replace all files by the snapshot whose path is the text, then call opened().
@@ -54,6 +59,8 @@ BEGIN_FILE: Final = 7
 EXIT: Final = 8
 # Log the text as a warning.
 WARN: Final = 9
+# Name that new file in the manifest, in the background. Open it, and call file_switched().
+SWITCH_FILE: Final = 10
 
 ALWAYS: Final = "always"
 EVERY_SECOND: Final = "everysec"
@@ -63,18 +70,43 @@ NEVER: Final = "no"
 _WAIT_MAX_MS: Final = 2 * MS_PER_S
 # Nor does more than this wait: clients can send a gigabyte in that time.
 _WAIT_MAX_BYTES: Final = 16 * 1024 * 1024
-# If replies wait for a sync beside the event loop for longer than this, the node waits for it too. A node whose disk
-# hangs must fall silent, or the sentinels would never replace it.
-_BESIDE_MAX_MS: Final = 100
+# If replies wait for an fsync for longer than this, the disk counts as failed until that fsync ends.
+HANG_MS: Final = 5 * MS_PER_S
+_HANGS: Final = f"an fsync has taken more than {HANG_MS // MS_PER_S} seconds"
+# Of a longer pause between two ticks, only this counts for that limit: the process may have been stopped.
+_TICK_MAX_MS: Final = 1000
 
 
 @final
 class AofEffect:
-    def __init__(self, kind: int, text: str = "", syncs_beside: bool = False) -> None:
+    def __init__(self, kind: int, text: str = "") -> None:
         self.kind: int = kind
         self.text: str = text
-        # Of a WRITE: a START_SYNC follows it, whatever the policy is.
-        self.syncs_beside: bool = syncs_beside
+
+
+@final
+class UnsavedWrites:
+    """The state of server/persistence/full_disk.py."""
+
+    def __init__(self) -> None:
+        # Why a disk refuses writes; empty if none does.
+        self.reason: str = ""
+        # Whether the clients that have seen these writes are closed. False while the command that writes still runs.
+        self.are_hidden: bool = False
+        # Whether a member has said that it cannot write, and when this node may next try whether it can.
+        self.has_member_failed: bool = False
+        self.next_trial_ms: int = 0
+
+
+@final
+class _Sync:
+    """Work in the background that stores the write with this number, which ends at this replication offset."""
+
+    def __init__(self, write: i64, offset: int, now_ms: int) -> None:
+        self.write: i64 = write
+        self.offset: int = offset
+        self.ticked_ms: int = now_ms
+        self.waited_ms: int = 0
 
 
 @final
@@ -82,25 +114,16 @@ class _OpenFile:
     """The state that ends when the append-only file is closed."""
 
     def __init__(self) -> None:
-        # Why the last write and the last sync have failed; empty if they have not.
+        # Why the last write has failed, and why the files have a gap; empty if that is not so.
         self.write_error: str = ""
         self.sync_error: str = ""
-        self.retry_ms: int = 0
+        # The number of the first rewrite that closes the gap.
+        self.gap_until_rewrite: int = 0
         # Since when the buffer waits for a running sync; 0 if it does not.
         self.waits_since_ms: int = 0
-        # When the last sync started, and whether data was written after that.
-        self.synced_ms: int = 0
-        self.is_unsynced: bool = False
-        # Whether nothing was written since the start of a sync that has ended. Loaded files may not be on disk.
-        self.is_on_disk: bool = False
-        # Whether the running sync is of this file.
-        self.is_syncing: bool = False
-        # The replication offsets of the last write, of the running sync, and of the last one that has ended.
+        # The replication offsets of the last write, and of the last one that is on disk.
         self.written_offset: int = 0
-        self.syncing_offset: int = 0
         self.synced_offset: int = 0
-        # The number of the first rewrite that closes the gap; 0 without a gap.
-        self.gap_until_rewrite: int = 0
         # The last annotations: the point of the replication history, and the time in Unix seconds.
         self.point: bytes = b""
         self.annotated_s: int = 0
@@ -108,7 +131,7 @@ class _OpenFile:
 
 @final
 class AofMachine:
-    """Only its methods change the attributes. Times are monotonic, except in the file. `is_saving`: a BGSAVE runs."""
+    """Only its methods change the attributes. Times are monotonic, except in the file."""
 
     def __init__(self, config: Config, changes: Changes) -> None:
         self.state: int = OFF
@@ -116,14 +139,21 @@ class AofMachine:
         # The size of all files, and the size after the last rewrite.
         self.size_bytes: int = 0
         self.base_bytes: int = 0
-        self.is_syncing: bool = False
-        # Writes have numbers: the next one, and the last one before the running sync and before the last ended one.
+        # The number of the next write, of the last one for which output must wait, and of the last one on disk.
         self.next_write: i64 = 1
-        self._syncing_write: i64 = 0
+        self.last_write: i64 = 0
         self._synced_write: i64 = 0
+        self._sync: _Sync | None = None
+        self.sync_began_ms: int = 0
+        # Whether a write counts as stored only when it is on disk. flush() updates this.
+        self.must_sync: bool = False
+        # See require_syncs(); -1 while the settings decide.
+        self._required_write: i64 = -1
         # How often a write did not wait any longer for a sync that had run for two seconds.
         self.delayed_syncs: int = 0
         self.is_rewriting: bool = False
+        # From the start of a rewrite until its file for commands is open. The buffer waits for that.
+        self.is_switching: bool = False
         self.rewrites: Rewrites = Rewrites()
         self.history: AofHistory = AofHistory()
         self.unsaved: UnsavedWrites = UnsavedWrites()
@@ -142,32 +172,43 @@ class AofMachine:
     def buffer_bytes(self) -> int:
         return self.buffer.size_bytes
 
+    @property
+    def is_syncing(self) -> bool:
+        return self._sync is not None
+
     def is_recording(self) -> bool:
         """Return whether commands must be written. Before the first base file is started, it will include them."""
         return self.state == ON or (self.state == WAITS_FOR_BASE and self.is_rewriting)
 
-    def error(self) -> str:
-        """Return why the last write or sync has failed; empty if neither has."""
-        return self._file.write_error or self._file.sync_error
+    def data_at_risk(self) -> str:
+        """Return why the files may lack data; empty if no error says so."""
+        return self.write_error() or self._file.sync_error
 
     def write_error(self) -> str:
-        return self._file.write_error
+        """Return why the latest writes cannot be stored; empty if they can."""
+        return _HANGS if self._sync is not None and self._sync.waited_ms > HANG_MS else self._file.write_error
 
     def refusal(self) -> str:
         """Return why clients cannot write; empty if they can."""
-        return self.error() or self.unsaved.reason
+        return self.data_at_risk() or self.unsaved.reason
 
     def has_gap(self) -> bool:
-        return self._file.gap_until_rewrite != 0
+        return len(self._file.sync_error) != 0
 
-    def data_at_risk(self) -> str:
-        """Return why an error may have left the files incomplete; empty if none has."""
-        return self.error() or ("it needs a rewrite after a failed fsync" if self.has_gap() else "")
+    def stored_write(self) -> i64:
+        """Return the number of the last write that is as safe as the settings demand; -1 if the files lack data."""
+        if self.state != ON or self.has_gap():
+            return -1
+        return self._synced_write if self.must_sync else self.next_write - 1
+
+    def stored_offset(self, offset: int) -> int:
+        """Return the replication offset of stored_write(), or -1. `offset` is the present one."""
+        return self._offset_of(self.stored_write(), offset)
 
     def has_everything(self, on_disk: bool) -> bool:
         """Return whether a restart would find all data: after a crash, or with `on_disk` after a power failure."""
         is_written = self.state == ON and not self.buffer and not self.data_at_risk()
-        return is_written and (self._file.is_on_disk or not on_disk)
+        return is_written and (self._synced_write >= self.next_write - 1 or not on_disk)
 
     def has_synced(self, write: i64) -> bool:
         """Return whether the write with this number is on disk."""
@@ -175,9 +216,29 @@ class AofMachine:
 
     def synced_offset(self, offset: int) -> int:
         """Return up to which replication offset the data is on disk, or -1. `offset` is the present one."""
-        if not self.has_synced(0):
+        return self._offset_of(self._synced_write if self.has_synced(0) else -1, offset)
+
+    def _offset_of(self, write: i64, offset: int) -> int:
+        if write < 0:
             return -1
-        return offset if not self.buffer and self.has_synced(self.next_write - 1) else self._file.synced_offset
+        if write >= self.last_write:
+            return offset
+        return self._file.synced_offset if write == self._synced_write else self._file.written_offset
+
+    def written_offset(self) -> int:
+        return self._file.written_offset
+
+    def require_syncs(self, is_required: bool) -> bool:
+        """Sync each write whatever the settings say, or cease to. Return whether all stored writes are on disk."""
+        if not is_required:
+            self._required_write = -1
+        elif self._required_write < 0:
+            self._required_write = self._synced_write if self.must_sync else self.last_write
+            self.must_sync = True
+        return is_required and self.has_synced(self._required_write)
+
+    def are_syncs_required(self) -> bool:
+        return self._required_write >= 0
 
     def set_written_offset(self, offset: int) -> None:
         self._file.written_offset = offset
@@ -201,10 +262,6 @@ class AofMachine:
         """Return whether the files lack data. Until they have it, the node cannot be a member of an in-sync set."""
         return self.state == WAITS_FOR_BASE or self.has_gap()
 
-    def is_sync_overdue(self, now_ms: int) -> bool:
-        """Return whether the node must wait for the sync of flush_beside()."""
-        return self.is_syncing and now_ms - self._file.synced_ms >= _BESIDE_MAX_MS
-
     def is_rewrite_due(self, now_ms: int) -> bool:
         percentage = self._config.auto_aof_rewrite_percentage
         is_large = self.state == ON and self.size_bytes > self._config.auto_aof_rewrite_min_size
@@ -213,10 +270,8 @@ class AofMachine:
         return is_wanted and not self.is_rewriting and not self.rewrites.is_delayed(now_ms, unit_ms)
 
     def check_invariants(self) -> None:
-        file = self._file
-        assert self.is_recording() or not (self.buffer or file.is_unsynced or self.data_at_risk())
-        assert self.buffer or not file.write_error, "only a retry ends the refusal of writes"
-        assert file.is_unsynced or self.is_syncing or not file.sync_error, "only a sync ends the refusal of writes"
+        assert self.is_recording() or not (self.buffer or self._file.write_error or self.has_gap())
+        assert self.buffer or not self._file.write_error, "only a retry ends the refusal of writes"
 
     def reset_stats(self) -> None:
         self.delayed_syncs = 0
@@ -229,6 +284,11 @@ class AofMachine:
             if self._notes:
                 self.release_notes()
             self.buffer.append(entry)
+
+    def await_buffer(self) -> None:
+        """Let output wait for the entries so far. Other entries cause no fsync that could delay later writes."""
+        if self.buffer:
+            self.last_write = self.next_write
 
     def append_note(self, annotation: bytes) -> None:
         """Add an annotation for which no reply waits. It enters the buffer before the next entry."""
@@ -276,54 +336,95 @@ class AofMachine:
         """Count bytes that the driver has added to a WRITE."""
         self.size_bytes += size_bytes
 
-    def flush(self, now_ms: int, at_once: bool) -> list[AofEffect]:
-        """Write the buffer. While a sync runs, `everysec` waits for up to two seconds or 16 MB, unless `at_once`."""
-        if not self.buffer:
-            return []
-        if self.is_syncing and not at_once and self._config.appendfsync == EVERY_SECOND:
-            file = self._file
-            if file.waits_since_ms == 0:
-                file.waits_since_ms = now_ms
-            if now_ms - file.waits_since_ms < _WAIT_MAX_MS and self.buffer_bytes < _WAIT_MAX_BYTES:
-                return []
-            # An alert takes this count for a slow disk, which a full buffer alone does not show.
-            if now_ms - file.synced_ms >= _WAIT_MAX_MS:
-                self.delayed_syncs += 1
-        return [AofEffect(WRITE)]
+    def flush(self, now_ms: int, is_saving: bool, at_once: bool) -> list[AofEffect]:
+        """Write the buffer unless it waits for an fsync, and start the fsync that is due.
 
-    def flush_beside(self, now_ms: int) -> list[AofEffect]:
-        """Write the buffer, and sync it beside the event loop. The caller holds the replies until synced_offset()."""
-        return [AofEffect(WRITE, "", True)] if self.buffer and not self.is_collecting(now_ms) else []
+        `is_saving`: a BGSAVE runs. `at_once`: if writes count as stored without an fsync, do not wait for one.
+        """
+        policy = self._config.appendfsync
+        is_paused = (is_saving or self.is_rewriting) and self._config.no_appendfsync_on_rewrite
+        self.must_sync = self._required_write >= 0 or (policy == ALWAYS and not is_paused)
+        is_due = policy == EVERY_SECOND and not is_paused and now_ms - self.sync_began_ms >= MS_PER_S
+        if self.is_switching:
+            return self.continue_switch(now_ms)
+        if self.is_collecting(now_ms) or (not self.must_sync and not at_once and self._waits_a_while(now_ms)):
+            return []
+        effects = [AofEffect(WRITE)] if self.buffer else []
+        if self._sync is None and (is_due or (self.must_sync and self._synced_write < self.last_write)):
+            effects.append(AofEffect(START_SYNC))
+        return effects
 
     def is_collecting(self, now_ms: int) -> bool:
-        """Return whether flush_beside() keeps the buffer for the next sync. A power failure so tears only one write."""
-        return self.buffer_bytes != 0 and (self.is_syncing or self.sharing.must_wait(now_ms))
+        """Return whether the buffer waits for its turn, and the replies to its writes wait with it."""
+        is_waiting = self.must_sync and (self._sync is not None or self.sharing.must_wait(now_ms))
+        return self.buffer_bytes != 0 and (is_waiting or self.is_switching)
 
-    def flush_and_sync(self, now_ms: int) -> list[AofEffect]:
-        """Write and sync everything, whatever the policy is."""
-        return [*self.flush(now_ms, True), AofEffect(SYNC)] if self.is_recording() else []
+    def continue_switch(self, now_ms: int) -> list[AofEffect]:
+        """The old file is synced first, so that no file is more complete than an earlier one."""
+        if self._sync is not None:
+            return []
+        if self._synced_write < self.next_write - 1:
+            return [AofEffect(START_SYNC)]
+        self._sync = _Sync(self._synced_write, self._file.synced_offset, now_ms)
+        return [AofEffect(SWITCH_FILE)]
 
-    def tick(self, now_ms: int, is_saving: bool) -> list[AofEffect]:
-        """Write what has waited or failed, or start the sync that is due."""
+    def file_switched(self, failure: str, now_ms: int) -> list[AofEffect]:
+        """Handle the end of a SWITCH_FILE. After a failure, the old file gets the buffer."""
+        self.is_switching = False
+        self.sync_ended("", now_ms)
+        return self.stop_rewrite() + self.failed(AofEffect(START_REWRITE), failure, now_ms) if failure else []
+
+    def _waits_a_while(self, now_ms: int) -> bool:
+        """With `everysec`, a write during a sync could block. So it waits, for up to two seconds or 16 MB."""
+        if self._sync is None or not self.buffer or self._config.appendfsync != EVERY_SECOND:
+            return False
         file = self._file
-        is_due = now_ms >= file.retry_ms if file.write_error else file.waits_since_ms != 0
-        return self.flush(now_ms, False) if is_due else self._sync_if_due(now_ms, is_saving)
+        file.waits_since_ms = file.waits_since_ms or now_ms
+        if now_ms - file.waits_since_ms < _WAIT_MAX_MS and self.buffer_bytes < _WAIT_MAX_BYTES:
+            return True
+        # An alert takes this count for a slow disk, which a full buffer alone does not show.
+        if now_ms - self.sync_began_ms >= _WAIT_MAX_MS:
+            self.delayed_syncs += 1
+        return False
+
+    def write_now(self, on_disk: bool) -> list[AofEffect]:
+        """Write the buffer, and sync it if `on_disk`, whatever the policy is. Nothing may run in the background."""
+        effects = [AofEffect(WRITE)] if self.buffer else []
+        return [*effects, AofEffect(SYNC)] if on_disk and self.is_recording() else effects
+
+    def begin_sync(self, now_ms: int) -> bool:
+        """Call this before a SYNC or START_SYNC. Return False if all that is written is on disk already."""
+        assert self._sync is None
+        if self._synced_write >= self.next_write - 1:
+            return False
+        self._sync = _Sync(self.next_write - 1, self._file.written_offset, now_ms)
+        self.sync_began_ms = now_ms
+        return True
+
+    def watch_sync(self, now_ms: int) -> list[AofEffect]:
+        """Call this in each tick, if another node could do this node's work. A node that is alone just waits."""
+        sync = self._sync
+        if sync is None or not self.must_sync or sync.waited_ms > HANG_MS:
+            return []
+        sync.waited_ms += min(now_ms - sync.ticked_ms, _TICK_MAX_MS)
+        sync.ticked_ms = now_ms
+        if sync.waited_ms <= HANG_MS:
+            return []
+        self._changes.report()
+        return [AofEffect(WARN, f"The disk counts as failed until it answers: {_HANGS}. Check the disk.")]
 
     def sync_ended(self, failure: str, now_ms: int) -> list[AofEffect]:
-        """Handle the end of a START_SYNC. `failure` is empty if it succeeded."""
-        file = self._file
-        if failure:
-            effects = self.failed(AofEffect(START_SYNC), failure, now_ms)
-        else:
-            effects = []
-            if file.is_syncing:
-                file.is_on_disk = not file.is_unsynced
-                file.synced_offset = file.syncing_offset
-                self.sharing.sync_ended(self._syncing_write, now_ms - file.synced_ms, now_ms)
-            self._end_sync()
-            self._set_errors(file.write_error, "")
-            self._synced_write = max(self._synced_write, self._syncing_write)
-        return effects + self.flush(now_ms, False) if file.waits_since_ms != 0 else effects
+        """Handle the end of the running sync. `failure` is empty if it succeeded."""
+        sync, self._sync = self._sync, None
+        assert sync is not None
+        if sync.waited_ms > HANG_MS:
+            self._changes.report()
+        # Otherwise its file is closed.
+        if sync.write <= self._synced_write:
+            return [AofEffect(WARN, f"Error in a closed AOF file: {failure}")] if failure else []
+        self._synced_write, self._file.synced_offset = sync.write, sync.offset
+        self.sharing.sync_ended(sync.write, now_ms - self.sync_began_ms, now_ms)
+        return self._sync_failed(failure) if failure else []
 
     def opened(self, size_bytes: int, base_bytes: int) -> list[AofEffect]:
         """Begin to append to complete files."""
@@ -354,11 +455,11 @@ class AofMachine:
         self.rewrites.failures = 0
 
     def start_rewrite(self, now_ms: int) -> list[AofEffect]:
-        """Start a rewrite. flush_and_sync() must come before, so that no file is more complete than an earlier one."""
+        """Start a rewrite. write_now() must come before."""
         self._is_rewrite_requested = False
         effect = AofEffect(START_REWRITE)
         # The commands in the buffer would be in the new base and in the new file for commands.
-        return self.failed(effect, self.error(), now_ms) if self.buffer else [effect]
+        return self.failed(effect, self.data_at_risk(), now_ms) if self.buffer else [effect]
 
     def stop_rewrite(self) -> list[AofEffect]:
         was_rewriting, self.is_rewriting = self.is_rewriting, False
@@ -373,33 +474,28 @@ class AofMachine:
             return self._rewrite_failed(now_ms)
         self.rewrites.succeeded()
         if self.rewrites.number >= self._file.gap_until_rewrite:
-            self._file.gap_until_rewrite = 0
+            self._set_errors(self._file.write_error, "")
         if self.state != OFF:
             self._set_state(ON)
             self.size_bytes = size_bytes
             self.base_bytes = size_bytes
         return []
 
-    def done(self, effect: AofEffect, now_ms: int, is_saving: bool) -> list[AofEffect]:
+    def done(self, effect: AofEffect, now_ms: int) -> list[AofEffect]:
         """Handle the success of an effect."""
         if effect.kind == WRITE:
-            return self._written(now_ms, is_saving, effect.syncs_beside)
+            return self._written()
+        if effect.kind == SYNC and self._sync is not None:
+            return self.sync_ended("", now_ms)
         if effect.kind == START_REWRITE:
             self.is_rewriting = True
             self.rewrites.started(now_ms)
             if self.state == WAITS_FOR_BASE:
                 # The base file will have all commands so far.
-                self._synced_write = self.next_write
-                self.next_write += 1
+                self._skip_write()
+            self.is_switching = self.state == ON
             return self._begin_file()
-        if effect.kind == SYNC:
-            self._file.is_unsynced = False
-            self._file.is_on_disk = True
-            self._file.synced_offset = self._file.written_offset
-            self._synced_write = self.next_write - 1
-            self._file.synced_ms = now_ms
-            self._set_errors(self._file.write_error, "")
-        elif effect.kind == USE_SNAPSHOT:
+        if effect.kind == USE_SNAPSHOT:
             # The base file should consist of commands.
             self._is_rewrite_requested = not self._config.aof_use_rdb_preamble
         return []
@@ -413,21 +509,19 @@ class AofMachine:
         if effect.kind == USE_SNAPSHOT:
             text = f"Can't use the primary's snapshot as AOF base file: {reason}. Writing a new one."
             return [AofEffect(WARN, text), *self._close_file()]
-        if effect.kind == START_SYNC:
-            self._end_sync()
-        if not self.is_recording():
+        if effect.kind in (SYNC, START_SYNC):
+            return self.sync_ended(reason, now_ms)
+        if effect.kind != WRITE:
             return [AofEffect(WARN, f"Error in a closed AOF file: {reason}")]
-        file = self._file
-        if effect.kind == WRITE:
-            effects = [] if file.write_error else [AofEffect(WARN, f"Error writing to the AOF file: {reason}")]
-            self._set_errors(reason, file.sync_error)
-            file.retry_ms = now_ms + MS_PER_S
-        else:
-            effects = [] if file.sync_error else [AofEffect(WARN, f"Fail to fsync the AOF file: {reason}")]
-            self._set_errors(file.write_error, reason)
-            file.is_unsynced = True
-            file.gap_until_rewrite = self.rewrites.number + 1
-        if self._config.appendfsync == ALWAYS and effect.kind != WRITE:
+        effects = [] if self._file.write_error else [AofEffect(WARN, f"Error writing to the AOF file: {reason}")]
+        self._set_errors(reason, self._file.sync_error)
+        return effects
+
+    def _sync_failed(self, reason: str) -> list[AofEffect]:
+        effects = [] if self.has_gap() else [AofEffect(WARN, f"Fail to fsync the AOF file: {reason}")]
+        self._set_errors(self._file.write_error, reason)
+        self._file.gap_until_rewrite = self.rewrites.number + 1
+        if self._config.appendfsync == ALWAYS:
             # Nobody knows which writes the disk has now, so clients could read what a restart would lose.
             self.buffer.clear()
             text = "Writes cannot be made durable, as the AOF fsync policy is 'always'. Exiting..."
@@ -445,43 +539,22 @@ class AofMachine:
             file.sync_error = sync_error
             self._changes.report()
 
-    def _written(self, now_ms: int, is_saving: bool, syncs_beside: bool) -> list[AofEffect]:
+    def _written(self) -> list[AofEffect]:
         file = self._file
         self.size_bytes += self.buffer_bytes
         self.next_write += 1
         self.sharing.written()
         self.buffer.clear()
-        file.is_unsynced = True
-        file.is_on_disk = False
         file.waits_since_ms = 0
-        effects = self._start_sync(now_ms) if syncs_beside else self._sync_if_due(now_ms, is_saving)
-        if file.write_error:
-            self._set_errors("", file.sync_error)
-            effects.append(AofEffect(WARN, "The append-only file can be written again."))
-        return effects
-
-    def _sync_if_due(self, now_ms: int, is_saving: bool) -> list[AofEffect]:
-        file = self._file
-        if not file.is_unsynced or ((is_saving or self.is_rewriting) and self._config.no_appendfsync_on_rewrite):
+        if not file.write_error:
             return []
-        policy = self._config.appendfsync
-        if policy == ALWAYS:
-            return [AofEffect(SYNC)]
-        if self.is_syncing or now_ms - file.synced_ms < MS_PER_S or (policy == NEVER and not file.sync_error):
-            return []
-        return self._start_sync(now_ms)
+        self._set_errors("", file.sync_error)
+        return [AofEffect(WARN, "The append-only file can be written again.")]
 
-    def _start_sync(self, now_ms: int) -> list[AofEffect]:
-        file = self._file
-        self.is_syncing = file.is_syncing = True
-        self._syncing_write = self.next_write - 1
-        file.syncing_offset = file.written_offset
-        file.is_unsynced = False
-        file.synced_ms = now_ms
-        return [AofEffect(START_SYNC)]
-
-    def _end_sync(self) -> None:
-        self.is_syncing = self._file.is_syncing = False
+    def _skip_write(self) -> None:
+        """Let no one wait for the writes so far. They count as stored when the state is ON again."""
+        self._synced_write = self.next_write
+        self.next_write += 1
 
     def _rewrite_failed(self, now_ms: int) -> list[AofEffect]:
         # Commands without their base are of no use.
@@ -500,6 +573,7 @@ class AofMachine:
     def _close_file(self) -> list[AofEffect]:
         self.buffer.clear()
         self._notes = []
+        self._skip_write()
         self._set_errors("", "")
         self._file = _OpenFile()
         self.end_times()

@@ -53,8 +53,9 @@ class PrimaryLinkState:
         self.early: list[bytes] = []
         self._scanner: RequestParser | None = None
         self._is_scanner_lost: bool = False
-        # The last offset that this node has reported as on disk.
+        # The last offset that this node has reported as on disk, and one that it will report when it is; or -1.
         self.synced_offset: int = -1
+        self.owed_offset: int = -1
         # Whether the commands that have arrived, and are not forwarded yet, contain a write.
         self.has_write: bool = False
         self._received: list[bytes] = []

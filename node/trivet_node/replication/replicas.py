@@ -58,7 +58,7 @@ class Replica:
         self.synced: int = -1
         # Its name in synchronous replication; empty if it has sent none.
         self.member: str = ""
-        # The offset of its snapshot, and the stream since then until the snapshot is sent.
+        # The offset of its snapshot, and the stream that waits for the snapshot or for this node's append-only file.
         self.snapshot_offset: int = 0
         self.held: list[bytes] = []
         self.held_bytes: int = 0
@@ -79,7 +79,7 @@ class Replica:
         return max(0, (now_ms - self.acknowledged_ms) // MS_PER_S)
 
     def hold(self, data: bytes) -> None:
-        """Hold a part of the stream until the snapshot is sent, unless the replica wants only the snapshot."""
+        """Hold a part of the stream, unless the replica wants only the snapshot."""
         if self.wants_stream:
             self.held.append(data)
             self.held_bytes += len(data)

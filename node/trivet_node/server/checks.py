@@ -12,7 +12,7 @@ from mypy_extensions import i64
 
 from trivet_node.clients.pause import NOTHING
 from trivet_node.keyspace.keyspace import EXPIRE_DELETES, EXPIRE_HIDES, EXPIRE_WAITS
-from trivet_node.persistence.aof import OFF
+from trivet_node.persistence.aof import ALWAYS, OFF, ON
 from trivet_node.replication.primary_link import CONNECTED
 from trivet_node.server.state import (
     CHECK_AOF,
@@ -57,6 +57,7 @@ def _derive(server: Server) -> None:
     server.keyspace.report_expired = has_receivers
     update_expire_mode(server)
     _replicate_expiry(server)
+    server.held_replies.wait_for_disk(server.aof.state == ON and server.config.appendfsync == ALWAYS)
     server.aof.history.may_have_new_state = True
 
 

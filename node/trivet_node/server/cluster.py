@@ -374,9 +374,9 @@ def publish(server: Server, channel: bytes, message: bytes, is_for_shard: bool =
 
 
 def enqueue_answer(server: Server, link: int, message: bytes) -> None:
-    """Queue a message that shows data. With synchronous replication, it first waits for the members."""
+    """Queue a message that shows data. It first waits until these are stored."""
     publication = Publication(b"", message, False, link)
-    if server.held_replies.is_on:
+    if server.held_replies.is_active:
         server.held_replies.hold_publication(publication)
     else:
         send_publication(server, publication)

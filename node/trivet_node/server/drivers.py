@@ -233,8 +233,8 @@ class AofControl:
         """Write everything to disk beside the event loop. At the end aof.sync_ended() is called. Raises OSError."""
         raise NotImplementedError
 
-    def finish_sync(self) -> str:
-        """Block until the sync of start_sync() has ended, if there is one. Return its failure, or an empty text."""
+    def finish_sync(self) -> None:
+        """Block until the work of start_sync() or switch_file() has ended, if there is any."""
         raise NotImplementedError
 
     def give_up(self) -> None:
@@ -244,9 +244,16 @@ class AofControl:
     def start_rewrite(self) -> bool:
         """Start to write a new base file beside the clients. At its end aof.rewrite_ended() is called.
 
-        If the append-only file is on or waits for its base, write() appends to a new file from now on. Raises OSError.
+        If the append-only file waits for its base, write() appends to a new file from now on. Raises OSError.
         """
         raise NotImplementedError
+
+    def switch_file(self) -> None:
+        """Begin the next file for commands, in the background. At the end aof.file_switched() is called."""
+        raise NotImplementedError
+
+    def finish_rewrite(self) -> None:
+        """If a new base file is complete, block until it is in use."""
 
     def stop_rewrite(self) -> None:
         """End the writing of a base file, if there is one. aof.rewrite_ended() is not called."""

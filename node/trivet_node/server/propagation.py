@@ -6,14 +6,13 @@ a restart can find the replication offset by counting them.
 
 from typing import Final
 
-from trivet_node.clients.client import CLOSE_NOW, Client
+from trivet_node.clients.client import CLOSE_NOW, PRIMARY, Client
 from trivet_node.clients.limits import replica_limit
 from trivet_node.persistence.aof import OFF
 from trivet_node.persistence.aof_reader import OMISSION_MARK, RECEIPTS_MARK
 from trivet_node.persistence.aux_fields import NO_POINT, history_annotation
 from trivet_node.replication.replicas import ONLINE, RECEIVES_SNAPSHOT, SNAPSHOT_UNDER_WAY, Replica
 from trivet_node.server.state import Server
-from trivet_wire.replies import encode_command
 
 # A ReplyBuffer takes a chunk of this size without copying it.
 _CHUNK_BYTES: Final = 64 * 1024
@@ -45,11 +44,15 @@ def propagate(server: Server, writer: Client | None = None) -> None:
         # A replica relays the stream of its primary instead.
         if server.role.is_primary:
             feed_stream(server, data, server.propagation.has_write)
+    # Not for the greetings that sentinels publish on a replica.
+    if server.propagation.has_write or writer is None or writer.flags & PRIMARY != 0:
+        server.aof.await_buffer()
     server.propagation.has_write = False
     if writer is not None:
         writer.write_offset = server.replication.history.offset
         if writer.aof_write != server.aof.next_write:
-            server.aof.sharing.add_writer(writer.aof_write, server.monotonic_ms)
+            if writer.flags & PRIMARY == 0:
+                server.aof.sharing.add_writer(writer.aof_write, server.monotonic_ms)
             writer.aof_write = server.aof.next_write
 
 
@@ -68,9 +71,6 @@ def _propagate_split(server: Server) -> bool:
         server.bookmarks.incomplete_until = server.replication.history.offset
         if for_stream:
             feed_stream(server, for_stream)
-        elif for_file and server.held_replies.is_on:
-            # A held reply waits for an offset, so each write to the file needs a new one.
-            feed_stream(server, encode_command([b"PING"]), has_write=False)
         server.aof.record_point(aof_point(server, False))
     return len(for_file) != 0 or len(for_stream) != 0
 
@@ -88,21 +88,35 @@ def _append_to_aof(server: Server, data: bytes) -> None:
 
 
 def feed_stream(server: Server, data: bytes, has_write: bool = True) -> None:
-    """Append encoded commands to the backlog and to the output of every replica."""
+    """Append encoded commands to the backlog and to the output of every replica.
+
+    Replicas get a write when it enters the append-only file. After a kill, a replica with more than that file would
+    take the difference for lost writes, and set its data aside.
+    """
     server.replication.append(data, has_write)
     for replica in server.replication.replicas.connected:
-        if replica.state == ONLINE:
+        if replica.state == ONLINE and replica.held_bytes == 0 and not server.aof.is_collecting(server.monotonic_ms):
             replica.client.reply.raw(data)
             server.mark_pending(replica.client)
-        elif replica.state in (SNAPSHOT_UNDER_WAY, RECEIVES_SNAPSHOT):
+        elif replica.state in (ONLINE, SNAPSHOT_UNDER_WAY, RECEIVES_SNAPSHOT):
             _hold(server, replica, data)
     for export in server.slot_exports:
         if export.records_writes():
             export.stream.feed(data)
 
 
+def release_stream(server: Server) -> None:
+    """Give the replicas that have their snapshot the part of the stream that was held for them."""
+    for replica in server.replication.replicas.connected:
+        if replica.held_bytes != 0 and replica.state == ONLINE:
+            for part in replica.held:
+                replica.client.reply.raw(part)
+            replica.held, replica.held_bytes = [], 0
+            server.mark_pending(replica.client)
+
+
 def _hold(server: Server, replica: Replica, data: bytes) -> None:
-    """Keep a part of the stream for a replica that still needs its snapshot, or close the replica at its limit."""
+    """Keep a part of the stream until release_stream(), or close the replica at its limit."""
     held, config = replica.held, server.config
     if (replica.held_bytes + len(data)) % (2 * _CHUNK_BYTES) < len(data):
         # Single short writes would need twice their size now, and two more copies when all are sent at once.

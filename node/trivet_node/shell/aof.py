@@ -10,10 +10,11 @@ import errno
 import fnmatch
 import glob
 import math
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from trivet_node.persistence.aof import ON, WAITS_FOR_BASE, time_annotation
+from trivet_node.persistence.aof import WAITS_FOR_BASE, time_annotation
 from trivet_node.persistence.aof_history import LoadedTimes
 from trivet_node.persistence.aof_manifest import DAMAGED, EDITED, Manifest, ManifestError, decode_manifest
 from trivet_node.persistence.aof_writer import AofWriter
@@ -27,11 +28,12 @@ from trivet_node.server.synchronous import state_file
 from trivet_node.shell.aof_checksums import Checksums, file_checksum, snapshot_checksum
 from trivet_node.shell.aof_history import HistoryFiles
 from trivet_node.shell.aof_loading import FileLoading, Repair
+from trivet_node.shell.disk_worker import DiskWorker, Work
 from trivet_node.shell.large_files import overwrite_in_steps, write_in_steps
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.saving import KeyspaceSaver, KeyspaceWriter, Saving, delay_s
 from trivet_wire.host.disk import TEMPORARY_PREFIX, temporary_path
-from trivet_wire.host.host import DiskThread, Host
+from trivet_wire.host.host import Host
 from trivet_wire.host.tasks import Nursery
 
 _COPY_BYTES: Final = 1024 * 1024
@@ -40,6 +42,7 @@ _SHORT_CHUNK_BYTES: Final = 8 * 1024
 # Keys or commands that are loaded before clients are served again.
 _COUNT_PER_STEP: Final = 1000
 _SLOW_COUNT_PER_STEP: Final = 10
+_SWITCH_POLL_S: Final = 0.01
 # The beginning of log lines.
 _NAME: Final = "Background AOF rewrite"
 
@@ -74,9 +77,9 @@ class AofFiles(AofControl):
         self._size = 0
         # A failed write has left a part of its data behind that size.
         self._is_torn = False
-        # It exists from the first start_sync() on.
-        self._thread: DiskThread | None = None
-        self._is_syncing = False
+        # One syncs the file for commands. The other changes the manifest and the set of files.
+        self._syncer = DiskWorker(host, reactor)
+        self._organizer = DiskWorker(host, reactor)
         self._rewrite: Saving | None = None
         self._nursery: Nursery | None = None
 
@@ -87,10 +90,6 @@ class AofFiles(AofControl):
                 await self._host.sleep(math.inf)
         finally:
             self._nursery = None
-            if self._thread is not None:
-                self._reactor.unwatch_disk()
-                self._thread.close()
-                self._thread, self._is_syncing = None, False
             if self._server.shutdown.state == FINISHED:
                 self._record_ending()
 
@@ -182,6 +181,7 @@ class AofFiles(AofControl):
         aof.record_alive(self._server)
 
     def forget_damage(self) -> None:
+        self._organizer.finish()
         manifest = self._manifest.copy()
         manifest.change = b""
         self._save(manifest)
@@ -251,41 +251,30 @@ class AofFiles(AofControl):
         server.aof.count_annotations(len(lines))
 
     def sync(self) -> None:
-        # The kernel reports an error to only one of two syncs, so they take turns.
-        while self._is_syncing:
-            if failure := self.finish_sync():
-                raise OSError(failure)
-        self._disk.sync(self._open_file(), only_data=True)
+        self._syncer.call(partial(self._disk.sync, self._open_file(), only_data=True))
 
     def start_sync(self) -> None:
-        if self._nursery is None or not self._start_thread_sync():
-            self.sync()
-            aof.sync_ended(self._server, "")
+        self._syncer.start(self._syncing(self._open_file()))
 
-    def _start_thread_sync(self) -> bool:
-        """Return False if the process can have no further descriptor or thread. That is no failure of the disk."""
-        try:
-            if self._thread is None:
-                self._thread = self._host.open_disk_thread()
-                self._reactor.watch_disk(self._thread.fileno())
-            # The file may be closed before the end of the sync.
-            file = self._disk.duplicate(self._open_file())
-        except OSError:
-            return False
-        self._is_syncing = True
-        self._thread.start(lambda: self._sync_and_close(file))
-        return True
-
-    def finish_sync(self) -> str:
+    def _syncing(self, file: BinaryIO) -> Work:
         failure = ""
-        if self._thread is not None and self._is_syncing:
-            self._is_syncing = False
-            try:
-                self._thread.finish()
-            except OSError as error:
-                failure = error.strerror or str(error)
-            aof.sync_ended(self._server, failure)
-        return failure
+        try:
+            yield partial(self._disk.sync, file, only_data=True)
+        except OSError as error:
+            failure = error.strerror or str(error)
+        aof.sync_ended(self._server, failure)
+
+    def finish_sync(self) -> None:
+        if self._syncer.is_busy():
+            self._syncer.finish()
+        else:
+            self._organizer.finish()
+
+    def finish_rewrite(self) -> None:
+        self._organizer.finish()
+
+    def switch_file(self) -> None:
+        self._organizer.start(self._switching())
 
     def give_up(self) -> None:
         self._reactor.close_clients()
@@ -300,9 +289,9 @@ class AofFiles(AofControl):
                 self._open_folder()
             except AofError as error:
                 raise OSError(str(error)) from None
-        if server.aof.state == ON:
-            self._switch_increment()
-        elif server.aof.state == WAITS_FOR_BASE:
+        else:
+            server.aof.history.file_closed()
+        if server.aof.state == WAITS_FOR_BASE:
             self._open_increment(self._waiting_name(), is_new=True)
         name = self._manifest.next_base_name(self._base_extension())
         # If this node is killed, the child may still end later. Then it must not replace a base file of the next node.
@@ -329,6 +318,7 @@ class AofFiles(AofControl):
     def close(self) -> None:
         if self._file is None:
             return
+        self._syncer.finish()
         file, self._file = self._file, None
         self._server.aof.history.file_closed()
         waiting = self._directory / self._waiting_name()
@@ -345,10 +335,9 @@ class AofFiles(AofControl):
         name = manifest.next_base_name("rdb")
         self._disk.rename(Path(snapshot), self._directory / name)
         self._checksums.earlier[name] = snapshot_checksum(self._disk, self._directory / name)
-        self._create_manifest(name)
+        self._organizer.run(self._creating_manifest(name))
         self._open_increment(manifest.add_increment(), is_new=True)
-        self._disk.sync_directory(self._directory)
-        self._save_with_base(manifest, name, kept_increments=1)
+        self._organizer.run(self._saving_with_base(manifest, name, kept_increments=1))
         aof.started(self._server, self._total_bytes(), self._size_of(name))
         self.delete_history()
 
@@ -362,6 +351,9 @@ class AofFiles(AofControl):
 
     def delete_history(self) -> None:
         self._generations.limit()
+        self._organizer.run(self._deleting_history())
+
+    def _deleting_history(self) -> Work:
         history = self._manifest.history
         if not history or self._server.config.aof_disable_auto_gc:
             return
@@ -374,7 +366,7 @@ class AofFiles(AofControl):
                 self._disk.delete_if_possible(self._directory / file.name)
                 self._checksums.earlier.pop(file.name, None)
             try:
-                self._save(manifest)
+                yield from self._saving(manifest)
             except OSError as error:
                 # The next start tries again.
                 self._server.log.warning(f"Can't write the AOF manifest: {error.strerror}")
@@ -456,7 +448,7 @@ class AofFiles(AofControl):
         with contextlib.closing(self._new_writer(in_frames=False, is_empty_start=is_empty)) as writer:
             await write_in_steps(self._host, self._directory / name, writer.chunks())
         self._checksums.earlier[name] = await self._checksum_of(self._directory / name)
-        self._create_manifest(name)
+        self._organizer.run(self._creating_manifest(name))
         self._server.log.notice(f"Creating AOF base file {name} on server start")
 
     async def _checksum_of(self, path: Path) -> int:
@@ -478,13 +470,13 @@ class AofFiles(AofControl):
             with contextlib.suppress(OSError):
                 self._save(manifest)
 
-    def _create_manifest(self, base: str) -> None:
+    def _creating_manifest(self, base: str) -> Work:
         """Write a manifest with only a base, unless there is one. _open_folder() refuses commands without it."""
         if not self._manifest.files():
             manifest = self._manifest.copy()
             manifest.replace_base(base, kept_increments=0)
-            self._disk.sync_directory(self._directory)
-            self._save(manifest)
+            yield partial(self._disk.sync_directory, self._directory)
+            yield from self._saving(manifest)
 
     def _open_increment(self, name: str, *, is_new: bool) -> None:
         """Open a file for commands in place of the present one."""
@@ -495,7 +487,6 @@ class AofFiles(AofControl):
             # The file was synced before, so this error tells nothing new.
             with contextlib.suppress(OSError):
                 self._file.close()
-            self._server.aof.history.file_closed()
         self._file, self._file_name = file, name
         self._size = self._disk.size(file)
         if self._size == 0:
@@ -511,15 +502,20 @@ class AofFiles(AofControl):
         else:
             self._checksums.forget_summary()
 
-    def _switch_increment(self) -> None:
-        """Open the next file for commands, and name it in the manifest. Raises OSError; then the old one stays."""
+    def _switching(self) -> Work:
+        """Open the next file for commands, and name it in the manifest. After an error the old one stays."""
         manifest = self._manifest.copy()
         name = manifest.add_increment()
-        # Create the file before the manifest names it.
-        self._disk.open(self._directory / name, "wb").close()
-        self._save(manifest)
-        self._checksums.earlier[self._file_name] = self._checksums.last
-        self._open_increment(name, is_new=False)
+        failure = ""
+        try:
+            # Create the file before the manifest names it.
+            self._disk.open(self._directory / name, "wb").close()
+            yield from self._saving(manifest)
+            self._checksums.earlier[self._file_name] = self._checksums.last
+            self._open_increment(name, is_new=False)
+        except OSError as error:
+            failure = error.strerror or str(error)
+        aof.file_switched(self._server, failure)
 
     def _waiting_name(self) -> str:
         """Return the name of the file for commands until the first base is complete. The manifest does not name it."""
@@ -537,26 +533,34 @@ class AofFiles(AofControl):
             except OSError as error:
                 self._server.log.warning(f"Can't read the new AOF base file {name}: {error.strerror}")
                 succeeded = False
+        while self._rewrite is rewrite and (self._server.aof.is_switching or self._organizer.is_busy()):
+            await self._host.sleep(_SWITCH_POLL_S)
         if self._rewrite is not rewrite:
             # stop_rewrite() has killed it.
             self._disk.delete_in_background(path)
             return
         self._rewrite = None
-        if succeeded:
-            self._checksums.earlier[name] = checksum
-            try:
-                self._use_base(path, name)
-            except OSError as error:
-                self._server.log.warning(f"Can't use the new AOF base file {name}: {error.strerror}")
-                succeeded = False
-        self._disk.delete_in_background(path)
-        aof.rewrite_ended(self._server, succeeded, self._total_bytes(), rewrite.copied_bytes)
-        if succeeded:
-            self._server.log.notice("Background AOF rewrite finished successfully")
-            self.delete_history()
+        self._organizer.start(self._ending_rewrite(rewrite, path, name, checksum if succeeded else None))
         self._reactor.flush_pending()
 
-    def _use_base(self, path: Path, name: str) -> None:
+    def _ending_rewrite(self, rewrite: Saving, path: Path, name: str, checksum: int | None) -> Work:
+        """`checksum` is that of the new base file, or None if the child has failed."""
+        succeeded = False
+        if checksum is not None:
+            self._checksums.earlier[name] = checksum
+            try:
+                yield from self._using_base(path, name)
+            except OSError as error:
+                self._server.log.warning(f"Can't use the new AOF base file {name}: {error.strerror}")
+            else:
+                succeeded = True
+                yield from self._deleting_history()
+                self._server.log.notice("Background AOF rewrite finished successfully")
+        self._disk.delete_in_background(path)
+        aof.rewrite_ended(self._server, succeeded, self._total_bytes(), rewrite.copied_bytes)
+        self._generations.limit()
+
+    def _using_base(self, path: Path, name: str) -> Work:
         """Replace the files before the rewrite by the new base file `path`, which gets its final name.
 
         Raises OSError; the manifest still names complete files then.
@@ -565,33 +569,26 @@ class AofFiles(AofControl):
             self._disk.rename(path, self._directory / name)
         manifest = self._manifest.copy()
         if self._server.aof.state == WAITS_FOR_BASE:
-            self._create_manifest(name)
+            yield from self._creating_manifest(name)
             self._file_name = manifest.add_increment()
             self._disk.rename(self._directory / self._waiting_name(), self._directory / self._file_name)
-        # The manifest must not name a file before it is there.
-        self._disk.sync_directory(self._directory)
-        self._save_with_base(manifest, name, kept_increments=0 if self._file is None else 1)
+        yield from self._saving_with_base(manifest, name, kept_increments=0 if self._file is None else 1)
 
-    def _save_with_base(self, manifest: Manifest, name: str, *, kept_increments: int) -> None:
+    def _saving_with_base(self, manifest: Manifest, name: str, *, kept_increments: int) -> Work:
         """Save the manifest with a new base. The history keeps the replaced files, or delete_history() gets them."""
+        # The manifest must not name a file before it is there.
+        yield partial(self._disk.sync_directory, self._directory)
         replaced = manifest.copy()
         del replaced.increments[len(replaced.increments) - kept_increments :]
         manifest.replace_base(name, kept_increments)
-        if self._generations.keep(replaced):
+        if (yield from self._generations.keeping(replaced)):
             manifest.history = replaced.history
-        self._save(manifest)
+        yield from self._saving(manifest)
         # Only now can no restart need the replaced files, so that the limits of the history may delete them.
         self._server.aof.history.from_ms = 0
         self._generations.find(manifest)
         for file in replaced.files():
             self._checksums.earlier.pop(file.name, None)
-
-    def _sync_and_close(self, file: BinaryIO) -> None:
-        try:
-            self._disk.sync(file, only_data=True)
-        finally:
-            with contextlib.suppress(OSError):
-                file.close()
 
     def _open_file(self) -> BinaryIO:
         """Return the file for commands. Raises OSError if none is open."""
@@ -604,13 +601,16 @@ class AofFiles(AofControl):
         self._is_torn = False
 
     def _save(self, manifest: Manifest) -> None:
+        self._organizer.run(self._saving(manifest))
+
+    def _saving(self, manifest: Manifest) -> Work:
         """Write the manifest to disk and use it from now on. Raises OSError."""
-        path = self._directory / f"{manifest.name}.manifest"
-        self._disk.replace_file(path, [manifest.encode()], durably=False, before_rename=self._disk.sync)
+        path, disk = self._directory / f"{manifest.name}.manifest", self._disk
+        yield partial(disk.replace_file, path, [manifest.encode()], durably=False, before_rename=disk.sync)
         # A restart can find the new manifest even if the next step fails. So its names must not be used again.
         self._manifest = manifest
         self._summarize_earlier_files()
-        self._disk.sync_directory(self._directory)
+        yield partial(disk.sync_directory, self._directory)
 
     def _size_of(self, name: str) -> int:
         try:

@@ -6,6 +6,8 @@ before their time if the disk runs short.
 
 import contextlib
 import zlib
+from collections.abc import Callable, Generator
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
@@ -80,15 +82,18 @@ class HistoryFiles:
         except FileNotFoundError:
             return self._disk.open(self._alive_path, "wb")
 
-    def keep(self, replaced: Manifest) -> bool:
-        """Write the list of a generation that a new base is about to replace. Return whether its files must stay."""
+    def keeping(self, replaced: Manifest) -> Generator[Callable[[], object], None, bool]:
+        """Write the list of a generation that a new base is about to replace. Return whether its files must stay.
+
+        This is a part of the work of a DiskWorker.
+        """
         server, path = self._server, self._list_of(replaced)
         if self._history.from_ms == 0 or not replaced.files():
             return False
         try:
             sizes = [self._disk.size(each) for each in self._paths_of(replaced)]
             generation = Generation(replaced, sizes, self._history.from_ms, int(server.keyspace.now_ms))
-            self._disk.replace_file(path, [encode_generation(generation)])
+            yield partial(self._disk.replace_file, path, [encode_generation(generation)])
         except OSError as error:
             server.log.warning(f"Can't write {path.name}: {error.strerror}. The history lacks this generation.")
             self._history.early_deletions += 1

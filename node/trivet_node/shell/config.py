@@ -3,12 +3,14 @@
 import io
 import socket
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from trivet_node.config.rewriting import rewrite, rewrite_users
 from trivet_node.server.connections.clock import follow_jump
 from trivet_node.server.drivers import ConfigControl
 from trivet_node.server.state import Server
+from trivet_node.shell.disk_worker import DiskWorker
 from trivet_node.shell.process import NodeProcess
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.sockets import open_tcp_listeners
@@ -28,6 +30,7 @@ class NodeConfig(ConfigControl):
         self._server = server
         self._config = server.config
         self._reactor = reactor
+        self._worker = DiskWorker(process.host, reactor)
         self._process = process
         self._tls = tls
         self._claimed_snapshots: set[Path] = set()
@@ -55,7 +58,7 @@ class NodeConfig(ConfigControl):
             text = file_text(self._disk.read(path), path) if self._disk.is_file(path) else ""
             config = self._config
             users = [] if config.aclfile else user_lines(self._server.users, config.requirepass, config.included_users)
-            self._disk.replace_file(path, [to_bytes(edit(text, users))])
+            self._worker.call(partial(self._disk.replace_file, path, [to_bytes(edit(text, users))]))
         except OSError as error:
             return error.strerror or str(error)
         return ""
@@ -72,7 +75,7 @@ class NodeConfig(ConfigControl):
 
     def write_acl_file(self, text: bytes) -> str:
         try:
-            self._disk.replace_file(Path(self._config.aclfile), [text])
+            self._worker.call(partial(self._disk.replace_file, Path(self._config.aclfile), [text]))
         except OSError as error:
             return error.strerror or str(error)
         return ""

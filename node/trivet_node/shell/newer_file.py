@@ -33,6 +33,7 @@ from trivet_node.server.persistence.aof_loading import AofError
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import state_file
 from trivet_node.shell import backups
+from trivet_node.shell.disk_worker import DiskWorker
 from trivet_node.shell.replaced_data import ReplacedFiles
 from trivet_wire.host.host import Host
 from trivet_wire.units import MS_PER_S
@@ -53,7 +54,8 @@ class _Note:
 
 
 class NewerFile:
-    def __init__(self, host: Host, server: Server) -> None:
+    def __init__(self, host: Host, server: Server, worker: DiskWorker) -> None:
+        self._worker = worker
         self._host = host
         self._disk = host.disk
         self._server = server
@@ -175,7 +177,7 @@ class NewerFile:
             return
         path = self._path("snapshot")
         try:
-            self._disk.replace_file(path, [json.dumps(attrs.asdict(note)).encode()])
+            self._worker.call(lambda: self._disk.replace_file(path, [json.dumps(attrs.asdict(note)).encode()]))
             self._note = note
         except OSError:
             # An outdated note could let an old snapshot win. Without one, the times of the files decide.

@@ -9,12 +9,13 @@ Within a burst, all requests run before the first reply is sent. The replication
 the process is killed in between, no acknowledged write is lost. A script that exceeds `busy-reply-threshold` may never
 end, so the replies to the requests before it are sent then, in the same order.
 
-Only _poll(), answer_sentinels() and answer_primary() read sockets, and only _flush() takes output. server/output.py
+Only _poll(), answer_sentinels() and _grant_leases() read sockets, and only _flush() takes output. server/output.py
 decides what may leave.
 """
 
 import contextlib
 import socket
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -50,7 +51,7 @@ from trivet_node.values.progress import PROGRESS
 from trivet_wire.addresses import host_and_port
 from trivet_wire.bookmarks import BUSY, encode_bookmark
 from trivet_wire.host.acceptor import Acceptor
-from trivet_wire.host.host import Host
+from trivet_wire.host.host import DiskThread, Host
 from trivet_wire.host.sockets import AF_UNIX, BROKEN, READABLE, WRITABLE
 from trivet_wire.host.tls import HandshakeError, TlsListener
 
@@ -145,7 +146,8 @@ class Reactor(SocketControl):
         self._dirty: i64 = 0
         self._burst_began_us: i64 = 0
         self._answers_sentinels: bool = False
-        self._disk_fd: int = -1
+        self._disk_threads: list[DiskThread] = []
+        self._disk_workers: dict[int, Callable[[], None]] = {}
 
     def listen(self, sock: socket.socket) -> None:
         """Accept connections on a listening socket."""
@@ -160,14 +162,11 @@ class Reactor(SocketControl):
                 del self._listeners[fd]
                 acceptor.listener.close()
 
-    def watch_disk(self, fd: int) -> None:
-        """Finish the sync of the append-only file in a burst whenever `fd` is readable."""
-        self._disk_fd = fd
-        self.poller.register(fd, READABLE)
-
-    def unwatch_disk(self) -> None:
-        self.poller.unregister(self._disk_fd)
-        self._disk_fd = -1
+    def watch_disk(self, thread: DiskThread, go_on: Callable[[], None]) -> None:
+        """Call `go_on` in a burst whenever the thread has ended a piece of work. close_all() closes the thread."""
+        self._disk_threads.append(thread)
+        self._disk_workers[thread.fileno()] = go_on
+        self.poller.register(thread.fileno(), READABLE)
 
     def add(self, sock: socket.socket, client: Client) -> None:
         """Serve a connection as `client`. The socket does not block."""
@@ -193,6 +192,8 @@ class Reactor(SocketControl):
         self._refusals.close_all()
         self.close_clients()
         self.poller.close()
+        while self._disk_threads:
+            self._disk_threads.pop().close()
 
     def run(self) -> None:
         """Run bursts until no more requests come. If other tasks may have work, stop after about _RUN_S."""
@@ -268,7 +269,15 @@ class Reactor(SocketControl):
         finally:
             self._answers_sentinels = False
 
+    def answer_during_disk_wait(self) -> None:
+        self.answer_sentinels()
+        if self.engine.server.local_member.name:
+            self._grant_leases(b"MEMBER")
+
     def answer_primary(self) -> None:
+        self._grant_leases(b"BUSY")
+
+    def _grant_leases(self, verdict: bytes) -> None:
         server = self.engine.server
         link = server.role.link
         entry = None if link is None or link.client is None else self._sockets.get(link.client.fd)
@@ -285,7 +294,7 @@ class Reactor(SocketControl):
                     break
                 server.stats.replication_input_bytes += len(data)
                 entry.client.last_active_ms = server.stopwatch.clock.monotonic_ms()
-                answer = grant_while_busy(server, link, data) or answer
+                answer = grant_while_busy(server, link, data, verdict) or answer
         if answer and not entry.unsent:
             entry.add_unsent(answer)
             with contextlib.suppress(OSError):
@@ -317,7 +326,7 @@ class Reactor(SocketControl):
         self._burst_began_us = begin_us
         begin_ms: i64 = self._begin_burst() if busy is None else 0
         touched: list[ClientSocket] = []
-        self._finish_ended_sync(events)
+        self._continue_disk_work(events, busy)
         for fd, mask in events:
             entry = self._sockets.get(fd)
             if mask & BROKEN and entry is not None:
@@ -330,7 +339,7 @@ class Reactor(SocketControl):
                 self._accept(fd)
             elif busy is None or (entry.client is not busy and entry.client.flags & PRIMARY == 0):
                 if mask & _READ_EVENTS and entry.client.flags & UNFINISHED == 0:
-                    self._read(entry)
+                    self._read_unless_throttled(entry)
                 touched.append(entry)
         if unfinished != 0:
             touched += self._continue_turns()
@@ -341,11 +350,18 @@ class Reactor(SocketControl):
                 self.other_tasks.serve_duty_fd()
         return len(events) + unfinished
 
-    def _finish_ended_sync(self, events: list[tuple[int, int]]) -> None:
-        """Call this before the requests, because one of them can finish this sync and start the next."""
+    def _continue_disk_work(self, events: list[tuple[int, int]], busy: Client | None) -> None:
+        """Call this before the requests, because one of them can finish that work and start more.
+
+        For the same reason, only one worker goes on. The next poll reports the others again.
+        """
         for fd, _ in events:
-            if fd == self._disk_fd:
-                self.engine.server.drivers.aof.finish_sync()
+            go_on = self._disk_workers.get(fd)
+            if go_on is not None:
+                go_on()
+                if busy is None:
+                    self.engine.disk_work_ended()
+                return
 
     def _begin_burst(self) -> i64:
         """Read the clocks, and return the monotonic time."""
@@ -411,7 +427,6 @@ class Reactor(SocketControl):
         if server.busy is not None and server.call_depth == 0:
             self._end_busy_period(server.busy)
         output.prepare(server)
-        server.flushed_offset = server.replication.history.offset
         for replica in server.replication.replicas.connected:
             self._flush_ahead(replica.client)
         while server.replication.witnesses:
@@ -507,7 +522,11 @@ class Reactor(SocketControl):
                 self.engine.answer_while_busy(client)
         if server.config.timeout != 0 and (may_have_input or client.flags & UNFINISHED != 0):
             client.last_active_ms = server.stopwatch.clock.monotonic_ms()
-        if server.held_replies.is_on and client.flags & SENTINEL == 0 and client.dataless_bytes != len(client.reply):
+        if (
+            server.held_replies.is_active
+            and client.flags & SENTINEL == 0
+            and client.dataless_bytes != len(client.reply)
+        ):
             # The output commit has not seen the writes of this burst yet.
             server.mark_pending(client)
         else:
@@ -557,6 +576,13 @@ class Reactor(SocketControl):
     def _refuse_handshake(self, client: Client, error: HandshakeError) -> None:
         self.engine.server.log.warning(f"Error accepting a client connection: {error} (addr={client.address})")
         client.flags |= CLOSE_NOW
+
+    def _read_unless_throttled(self, entry: ClientSocket) -> None:
+        server = self.engine.server
+        if server.held_replies.is_active and output.throttle(server, entry.client):
+            self._watch(entry, entry.events & ~READABLE)
+        else:
+            self._read(entry)
 
     def _read(self, entry: ClientSocket) -> None:
         client = entry.client
@@ -648,7 +674,7 @@ class Reactor(SocketControl):
         ):
             self._close(entry)
             return
-        self._watch(entry, (0 if output.is_throttled(server, client) else READABLE) | (WRITABLE if entry.unsent else 0))
+        self._watch(entry, (0 if output.throttle(server, client) else READABLE) | (WRITABLE if entry.unsent else 0))
 
     def _watch(self, entry: ClientSocket, events: int) -> None:
         client = entry.client
@@ -708,7 +734,7 @@ def _host(address: object) -> str:
 
 
 def _with_waiting_bytes(entry: ClientSocket, data: bytes) -> bytes:
-    """After a full read, add what else the socket has. A replica that fsyncs for each read would fall behind.
+    """After a full read, add what else the socket has. The primary's writes of one fsync should share one here, too.
 
     With TLS, a call returns only one record. The next poll reports an error or the end of the stream again.
     """

@@ -15,6 +15,7 @@ from trivet_node.server.persistence.snapshots import background_save_ended
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import Server
 from trivet_node.shell import backups
+from trivet_node.shell.disk_worker import DiskWorker
 from trivet_node.shell.newer_file import NewerFile
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.replica_snapshots import ReplicaSnapshots
@@ -38,7 +39,7 @@ class Snapshots(SnapshotControl):
         self.reactor = reactor
         self._saver = saver
         self._for_replicas = ReplicaSnapshots(host, server, reactor, saver, tls)
-        self.newer_file = NewerFile(host, server)
+        self.newer_file = NewerFile(host, server, DiskWorker(host, reactor))
         # Whether the latest save() has succeeded.
         self._has_saved = False
         self._background_save: Saving | None = None

@@ -306,7 +306,7 @@ def test_the_history_gives_way_to_a_write(world, policy):
     assert node.info("persistence")["aof_last_write_status"] == "ok"
     assert keys(node) == "cd"
     node.connect().send(encode_request(["SET", "e", "x" * 45_000]))
-    assert node.server.aof.error()
+    assert node.server.aof.data_at_risk()
     assert node.restart(**HOUR).call("STRLEN", "d") == 45_000
 
 

@@ -171,6 +171,7 @@ def replaced_primary_that_reaches_the_sentinels(stage: Stage) -> None:
 def removal_with_one_sentinel(stage: Stage) -> None:
     stage.cut([stage.primary, stage.sentinels[0]], [stage.replica, *stage.sentinels[1:]])
     stage.write(stage.replica)
+    stage.run(REPLY_MS)
     stage.read(stage.primary)
 
 

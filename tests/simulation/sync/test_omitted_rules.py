@@ -10,8 +10,8 @@ from tests.simulation.mends import returning
 from tests.simulation.sync import scenarios
 from tests.simulation.sync.stage import Stage, cluster
 from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.disk import SimulatedDisk
 from trivet_node.server import output
-from trivet_node.server.persistence import aof
 from trivet_node.server.slot_migration import slot_ledger
 from trivet_node.server.synchronous import driver, handshake, output_commit
 from trivet_node.server.synchronous.machine import identity
@@ -107,6 +107,11 @@ def skip_record(_promote, server, *_, **__):
     return False
 
 
+def skip_syncs_of_data(sync, disk, file, *, only_data=False):
+    if not only_data:
+        sync(disk, file)
+
+
 def own_offset(_real, _acknowledgements, offset):
     return offset
 
@@ -114,7 +119,11 @@ def own_offset(_real, _acknowledgements, offset):
 RULES = {
     "wait for members": Rule(scenarios.write_that_the_replica_lacks, Acknowledgements, "stored_offset", own_offset),
     "store, then acknowledge": Rule(
-        scenarios.power_failure_of_the_replica, aof, "_sync", returning(None), shape=Deployment(appendfsync="always")
+        scenarios.power_failure_of_the_replica,
+        SimulatedDisk,
+        "sync",
+        skip_syncs_of_data,
+        shape=Deployment(appendfsync="always"),
     ),
     "remove late": Rule(
         scenarios.removal_that_is_never_decided,

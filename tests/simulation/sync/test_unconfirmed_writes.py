@@ -1,6 +1,5 @@
 """A primary works on while its disk and its members store a write, and shows that write to nobody until they have."""
 
-import errno
 import statistics
 
 import attrs
@@ -12,8 +11,6 @@ from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, Stage, leads
 from trivet_deploy.histories.operations import Kind, Operation
 from trivet_deploy.internal.selftest.load.history import check_register
 from trivet_deploy.internal.selftest.system import Deployment
-from trivet_deploy.servers.simulated_host.disk import SimulatedDisk
-from trivet_deploy.servers.simulated_host.errors import os_error
 from trivet_node.command import Command
 from trivet_node.replication.recent_writes import RecentWrites
 from trivet_node.server.synchronous.machine.held_replies import HeldReplies
@@ -149,7 +146,7 @@ def test_the_disk_does_not_wait_for_clients_that_pause(simulate):
         assert statistics.median(times_ms) + 10 < 2 * SYNC_MS + 2
 
 
-def test_the_latency_monitor_shows_a_sync_that_has_stopped_the_primary(simulate):
+def test_the_latency_monitor_shows_a_slow_sync(simulate):
     stage = Stage(simulate(DURABLE))
     stage.call(stage.primary, "CONFIG", "SET", "latency-monitor-threshold", 100)
     stage.primary.storage.sync_ms = 500
@@ -196,7 +193,9 @@ def test_a_power_failure_of_both_nodes_during_a_sync_causes_no_warning(simulate)
 def test_the_checks_fail_if_replies_do_not_wait_for_the_sync_of_the_primary(simulate, monkeypatch):
     stage = Stage(simulate(DURABLE))
     advance = HeldReplies.advance
-    monkeypatch.setattr(HeldReplies, "advance", lambda held, offset, _, *rest: advance(held, offset, offset, *rest))
+    monkeypatch.setattr(
+        HeldReplies, "advance", lambda held, write, offset, _, *rest: advance(held, write, offset, write, *rest)
+    )
     lose_power_while_only_the_replica_has_synced(stage)
     stage.replica.kill()
     stage.primary.start()
@@ -204,15 +203,6 @@ def test_the_checks_fail_if_replies_do_not_wait_for_the_sync_of_the_primary(simu
     stage.read(stage.primary)
     with pytest.raises(AssertionError, match="lost write"):
         stage.check()
-
-
-def test_a_primary_whose_disk_hangs_is_replaced(simulate):
-    stage = Stage(simulate(DURABLE))
-    stage.primary.storage.sync_ms = 3 * REACTION_MS
-    stage.append(stage.primary)
-    stage.primary.storage.sync_ms = 0
-    assert stage.system.world.run_until(lambda: leads(stage.replica), REACTION_MS)
-    stage.check()
 
 
 @pytest.mark.release
@@ -244,19 +234,6 @@ def test_a_write_that_arrives_during_a_sync_waits_for_both_disks_at_once(simulat
     write = stage.append(stage.primary)
     stage.run(5 * REPLY_MS)
     assert write.succeeded
-
-
-def test_a_primary_without_a_free_file_descriptor_goes_on_syncing(simulate, monkeypatch):
-    def refuse(*_):
-        raise os_error(errno.EMFILE)
-
-    stage = Stage(simulate(DURABLE))
-    with monkeypatch.context() as patch:
-        patch.setattr(SimulatedDisk, "duplicate", refuse)
-        assert stage.append(stage.primary).succeeded
-    stage.primary.lose_power(loses_all_unsynced=True)
-    stage.replica.kill()
-    stage.check()
 
 
 def test_a_promotion_that_takes_longer_than_the_age_of_receipts_keeps_them(simulate):

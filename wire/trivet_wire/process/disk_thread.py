@@ -11,7 +11,7 @@ class SystemDiskThread:
     def __init__(self) -> None:
         """Raises OSError if the system allows no further descriptor or thread."""
         self._ended, self._ending = os.pipe()
-        self._work: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
+        self._work: SimpleQueue[Callable[[], object] | None] = SimpleQueue()
         self._error: Exception | None = None
         try:
             threading.Thread(target=self._run, name="disk", daemon=True).start()
@@ -22,7 +22,7 @@ class SystemDiskThread:
     def fileno(self) -> int:
         return self._ended
 
-    def start(self, work: Callable[[], None]) -> None:
+    def start(self, work: Callable[[], object]) -> None:
         self._work.put(work)
 
     def finish(self) -> None:

@@ -372,7 +372,7 @@ class _DiskThread(Flag):
         self._host = host
         self._error: OSError | None = None
 
-    def start(self, work: Callable[[], None]) -> None:
+    def start(self, work: Callable[[], object]) -> None:
         self._host._call_later(self._host._disk_work_s(), lambda: self._end(work))
 
     def finish(self) -> None:
@@ -384,7 +384,7 @@ class _DiskThread(Flag):
         if error is not None:
             raise error
 
-    def _end(self, work: Callable[[], None]) -> None:
+    def _end(self, work: Callable[[], object]) -> None:
         if not self._host.is_alive:
             return
         try:

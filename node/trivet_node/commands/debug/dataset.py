@@ -55,7 +55,7 @@ def _store(server: Server, client: Client, commands: bytes) -> None:
     server.propagation.targets = TO_ALL
     if server.call_depth == 1 and client.numbering is None:
         propagate(server, client)
-        aof.flush(server, at_once=True)
+        aof.write_now(server)
 
 
 def reload_(server: Server, client: Client, arguments: list[bytes]) -> None:

@@ -42,6 +42,7 @@ from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.refusals import OVERTAKING, PASSING_ERRORS
 from trivet_node.scripting.shebang import ALLOW_OOM, ALLOW_STALE, NO_WRITES, UNDECLARED
 from trivet_node.server.connections import acl, first_replicas
+from trivet_node.server.persistence.full_disk import has_unsaved_writes
 from trivet_node.server.state import (
     CHECK_AOF,
     CHECK_BUSY,
@@ -228,8 +229,8 @@ def refused_as_unsaved(server: Server, client: Client, command: Command, argumen
     unsaved = server.aof.unsaved
     if unsaved.reason and (
         command.name == "receipts|resume"
-        or any(map(unsaved.may_have_changed, keys_of(client, command, arguments)))
-        or (unsaved.exist() and _reads_unnamed_keys(client, command))
+        or (len(keys := keys_of(client, command, arguments)) != 0 and server.propagation.recent.may_have_changed(keys))
+        or (has_unsaved_writes(server) and _reads_unnamed_keys(client, command))
     ):
         return errors.aof_not_written(unsaved.reason)
     return None

@@ -51,7 +51,8 @@ def call(server: Server, client: Client, command: Command, arguments: list[bytes
     # its substitute would take the place of the next write.
     if was_propagating or server.propagation.enabled:
         has_changed = was_propagating and server.keyspace.dirty != dirty
-        keys = command.quick_keys(arguments) if has_changed and server.propagation.recent.is_on else None
+        is_noted = has_changed and server.propagation.recent.is_on
+        keys = (command.quick_keys(arguments) or command.keys(arguments)) if is_noted else None
         finish_command(server, client, database.index, _effect(server, client, arguments) if has_changed else b"", keys)
     server.call_depth -= 1
     command.calls += 1

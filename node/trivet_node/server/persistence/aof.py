@@ -1,13 +1,13 @@
 """Drives the machine of the append-only file (persistence/aof.py) in the running node.
 
-    flush()               write the effects of the burst, before its replies leave
-    store()               the same for synchronous replication, which must know the result
-    flush_beside()        the same for a primary that holds its replies until the sync has ended
+    flush()               write the effects of the burst, and start their fsync. server/output.py holds the replies
+    flush_and_sync()      do so while the node waits, before a rare step that depends on the file
     record_point()        record the present point of the replication history
-    sync_ended()          the sync beside the event loop has ended
+    sync_ended()          the fsync in the background has ended
     started()             the files are loaded, and open for writing
-    tick()                sync each second, try to write again, rewrite a file that has grown
+    tick()                sync each second, notice a disk that hangs, rewrite a file that has grown
     start_rewrite()       BGREWRITEAOF
+    file_switched()       its new file for commands is open
     rewrite_ended()       the child that writes the new base file has ended
     switch_on() off()     CONFIG SET appendonly
     restart()             a full synchronization has replaced all data
@@ -33,6 +33,7 @@ from trivet_node.persistence.aof import (
     START_REWRITE,
     START_SYNC,
     STOP_REWRITE,
+    SWITCH_FILE,
     SYNC,
     USE_SNAPSHOT,
     WAITS_FOR_BASE,
@@ -45,20 +46,17 @@ from trivet_node.persistence.aux_fields import offset_annotation
 from trivet_node.scripting.libraries import LibrarySet
 from trivet_node.server.checks import set_check
 from trivet_node.server.persistence import aof_history
-from trivet_node.server.propagation import aof_point
+from trivet_node.server.propagation import aof_point, release_stream
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.host.steps import declare_step
-from trivet_wire.units import MS_PER_S, US_PER_S
+from trivet_wire.units import MS_PER_S, US_PER_MS, US_PER_S
 
 _REWRITE_STARTED: Final = declare_step("rewrite: commands go to a new file, and the new base is incomplete")
 _REWRITE_ENDED: Final = declare_step("rewrite: the new base is in use")
 
 
 def _carry_out(server: Server, effects: list[AofEffect]) -> None:
-    """Perform effects in order. What follows from the result of one comes before the next one.
-
-    So with `appendfsync always`, a write is on disk when this returns, or is still in the buffer.
-    """
+    """Perform effects in order. What follows from the result of one comes before the next one."""
     aof = server.aof
     for effect in effects:
         try:
@@ -66,7 +64,7 @@ def _carry_out(server: Server, effects: list[AofEffect]) -> None:
         except OSError as error:
             _carry_out(server, aof.failed(effect, error.strerror or str(error), server.monotonic_ms))
         else:
-            _carry_out(server, aof.done(effect, server.monotonic_ms, server.snapshots.in_progress))
+            _carry_out(server, aof.done(effect, server.monotonic_ms))
 
 
 def _perform(server: Server, effect: AofEffect) -> None:
@@ -75,15 +73,12 @@ def _perform(server: Server, effect: AofEffect) -> None:
     kind = effect.kind
     if kind == WRITE:
         _write(server)
-    elif kind == SYNC:
-        _sync(server)
-    elif kind == START_SYNC:
-        files.start_sync()
+    elif kind in (SYNC, START_SYNC):
+        _sync(server, in_background=kind == START_SYNC)
     elif kind == START_REWRITE:
-        if not files.start_rewrite():
-            raise OSError("no child process")
-        if server.aof.state == WAITS_FOR_BASE:
-            server.aof.set_base_offset(server.replication.history.offset)
+        _start_child(server)
+    elif kind == SWITCH_FILE:
+        files.switch_file()
     elif kind == STOP_REWRITE:
         files.stop_rewrite()
     elif kind == USE_SNAPSHOT:
@@ -100,6 +95,13 @@ def _perform(server: Server, effect: AofEffect) -> None:
         server.log.warning(effect.text)
 
 
+def _start_child(server: Server) -> None:
+    if not server.drivers.aof.start_rewrite():
+        raise OSError("no child process")
+    if server.aof.state == WAITS_FOR_BASE:
+        server.aof.set_base_offset(server.replication.history.offset)
+
+
 def _begin_file(server: Server) -> None:
     server.propagation.selected = -1
     aof_history.begin_file(server)
@@ -109,32 +111,41 @@ def _begin_file(server: Server) -> None:
     flush(server)
 
 
-def flush(server: Server, at_once: bool = False) -> None:
-    """Write the buffer, and sync it if the policy asks for that. See AofMachine.flush()."""
-    if server.aof.is_syncing and server.config.appendfsync == ALWAYS:
-        _finish_sync(server)
-    _carry_out(server, server.aof.flush(server.monotonic_ms, at_once))
-
-
-def flush_beside(server: Server) -> None:
-    """See AofMachine.flush_beside(). Also call this while the sync runs, until it has ended."""
+def flush(server: Server) -> None:
+    """Write the buffer, and start the fsync that the policy asks for. This never waits for an fsync."""
     aof = server.aof
-    if aof.is_sync_overdue(server.monotonic_ms):
-        _finish_sync(server)
-    _carry_out(server, aof.flush_beside(server.monotonic_ms))
+    if server.role.is_primary:
+        # Its annotations count too: a bookmark can name the offset of one.
+        aof.await_buffer()
+    # The primary and the members of a synchronous shard have each write in their files before anyone sees it.
+    at_once = server.held_replies.is_active or len(server.local_member.name) != 0
+    _carry_out(server, aof.flush(server.monotonic_ms, server.snapshots.in_progress, at_once))
     if not aof.is_syncing and aof.is_collecting(server.monotonic_ms):
         server.drivers.cron.tick_by(aof.sharing.delay_end_ms)
 
 
-def store(server: Server, on_disk: bool) -> bool:
-    """Write everything now, and sync it if `on_disk` or `appendfsync always` asks for that. Return whether it is."""
+def write_now(server: Server, on_disk: bool = False) -> None:
+    """Write the buffer, and sync it if `on_disk`. The node waits for that, and for the running fsync."""
     aof = server.aof
-    on_disk = on_disk or server.config.appendfsync == ALWAYS
-    if aof.buffer and not aof.error():
-        flush(server, at_once=True)
-    if on_disk and aof.has_everything(False) and not aof.has_everything(True):
-        flush_and_sync(server)
-    return aof.has_everything(on_disk)
+    while aof.is_switching or (aof.is_syncing and (on_disk or aof.must_sync)):
+        if aof.is_switching:
+            _carry_out(server, aof.continue_switch(server.monotonic_ms))
+        server.drivers.aof.finish_sync()
+    aof.await_buffer()
+    _carry_out(server, aof.write_now(on_disk))
+
+
+def _finish_work(server: Server) -> None:
+    """Let the work on the files end, before the state changes or a rewrite stops."""
+    if server.aof.is_switching:
+        write_now(server)
+    server.drivers.aof.finish_rewrite()
+
+
+def flush_and_sync(server: Server) -> bool:
+    """Write and sync everything, whatever the policy is. Return whether a restart would find all data."""
+    write_now(server, on_disk=True)
+    return server.aof.has_everything(True)
 
 
 def started(server: Server, size_bytes: int, base_bytes: int) -> None:
@@ -155,19 +166,42 @@ def record_point(server: Server, is_final: bool = False) -> None:
 
 
 def sync_ended(server: Server, failure: str) -> None:
-    """Record the end of a sync beside the event loop. `failure` is empty if it succeeded."""
+    """Record the end of an fsync in the background. `failure` is empty if it succeeded."""
+    if server.config.appendfsync == ALWAYS:
+        duration_ms = server.stopwatch.clock.monotonic_ms() - server.aof.sync_began_ms
+        server.stopwatch.record_event(latency.AOF_SYNC, duration_ms * US_PER_MS)
     _carry_out(server, server.aof.sync_ended(failure, server.monotonic_ms))
+    if server.synchronous.in_sync.proposal is not None:
+        # It may wait for this fsync.
+        server.tick_soon()
 
 
 def tick(server: Server) -> None:
     """Do what is due. This is called about ten times a second."""
     aof = server.aof
-    _carry_out(server, aof.tick(server.monotonic_ms, server.snapshots.in_progress))
-    if aof.is_rewrite_due(server.monotonic_ms) and not must_postpone_rewrite(server):
+    if server.role.is_replica or server.replication.replicas.connected or server.held_replies.acknowledgements.awaited:
+        _carry_out(server, aof.watch_sync(server.monotonic_ms))
+    flush(server)
+    rewrite_if_due(server)
+    _tend_history(server)
+
+
+def rewrite_if_due(server: Server) -> None:
+    """Under load, an fsync runs in each tick. So call this also when one has ended."""
+    aof = server.aof
+    is_possible = not (aof.is_syncing and aof.must_sync) and not must_postpone_rewrite(server)
+    if is_possible and aof.is_rewrite_due(server.monotonic_ms) and not server.debug.cron_paused:
         if not aof.is_rewrite_scheduled():
             server.log.notice(f"Starting automatic rewriting of AOF on {aof.growth()}% growth")
-        start_rewrite(server)
-    _tend_history(server)
+        # Without held replies, acknowledged writes would be only in memory during the switch of the files.
+        start_rewrite(server, waits=not server.held_replies.is_active)
+
+
+def file_switched(server: Server, failure: str) -> None:
+    """Record that the new file for commands of a rewrite is open, or why it is not."""
+    _carry_out(server, server.aof.file_switched(failure, server.monotonic_ms))
+    if not failure:
+        server.reach(_REWRITE_STARTED)
 
 
 def _tend_history(server: Server) -> None:
@@ -199,13 +233,13 @@ def must_postpone_rewrite(server: Server) -> bool:
     return server.snapshots.in_progress or server.call_depth > 1 or len(server.slot_imports) != 0
 
 
-def start_rewrite(server: Server) -> bool:
-    """Start a child that writes a new base file. Return whether it started."""
+def start_rewrite(server: Server, *, waits: bool = True) -> bool:
+    """Start a child that writes a new base file. Return whether it started. `waits`: for the new file for commands."""
     server.aof.release_notes()
-    flush_and_sync(server)
+    write_now(server)
     _carry_out(server, server.aof.start_rewrite(server.monotonic_ms))
-    if server.aof.is_rewriting:
-        server.reach(_REWRITE_STARTED)
+    if waits and server.aof.is_switching:
+        write_now(server)
     return server.aof.is_rewriting
 
 
@@ -235,6 +269,7 @@ def switch_on(server: Server) -> str:
     aof = server.aof
     if aof.state != OFF:
         return ""
+    _finish_work(server)
     _carry_out(server, aof.switch_on())
     if must_postpone_rewrite(server):
         server.log.warning("The append-only file is on. Its first rewrite starts as soon as possible.")
@@ -248,6 +283,7 @@ def switch_off(server: Server) -> None:
     """End the append-only file: CONFIG SET appendonly no. The files stay."""
     if server.aof.state == OFF:
         return
+    _finish_work(server)
     aof_history.end(server, aof_marks.SETTING)
     flush_and_sync(server)
     _carry_out(server, server.aof.close())
@@ -264,6 +300,7 @@ def close_unchanged(server: Server) -> None:
 
 def prepare_restart(server: Server) -> None:
     """Complete the files for the history. Call this while the data and the replication offset are the old ones."""
+    _finish_work(server)
     if server.aof.is_timed:
         aof_history.end(server, aof_marks.SYNCHRONIZATION)
         flush_and_sync(server)
@@ -277,6 +314,7 @@ def restart(server: Server, snapshot: str) -> None:
     """
     if server.aof.state == OFF:
         return
+    _finish_work(server)
     _carry_out(server, server.aof.replace_data(snapshot))
     if server.aof.state == WAITS_FOR_BASE and not must_postpone_rewrite(server):
         start_rewrite(server)
@@ -284,7 +322,8 @@ def restart(server: Server, snapshot: str) -> None:
 
 def reload(server: Server) -> bool:
     """DEBUG LOADAOF: load the files into the running node. Return False if that fails: then the data is unchanged."""
-    flush(server, at_once=True)
+    _finish_work(server)
+    write_now(server)
     if server.aof.buffer or server.aof.state == WAITS_FOR_BASE:
         server.log.warning("The append-only file lacks some of the data, and is not loaded.")
         return False
@@ -320,7 +359,7 @@ def write_durably(server: Server) -> str:
     Return why the files may lack data; empty if they do not. `appendfsync no` leaves the sync to the system, also here.
     """
     if server.config.appendfsync == NEVER:
-        flush(server, at_once=True)
+        write_now(server)
     else:
         flush_and_sync(server)
     return "its first rewrite is not complete" if server.aof.state == WAITS_FOR_BASE else server.aof.data_at_risk()
@@ -329,6 +368,7 @@ def write_durably(server: Server) -> str:
 def finish(server: Server, is_forced: bool) -> bool:
     """Write and sync everything before the node ends. Return False if the node must not end."""
     aof = server.aof
+    _finish_work(server)
     if aof.state == WAITS_FOR_BASE and not is_forced:
         server.log.warning("Writing initial AOF, can't exit.")
         return False
@@ -351,21 +391,13 @@ def continue_after_finish(server: Server) -> None:
         aof_history.begin(server, aof_marks.START, int(server.keyspace.now_ms))
 
 
-def flush_and_sync(server: Server) -> None:
-    _carry_out(server, server.aof.flush_and_sync(server.monotonic_ms))
-
-
-def _sync(server: Server) -> None:
-    started_us = server.stopwatch.clock.now_us()
-    server.drivers.aof.sync()
-    if server.config.appendfsync == ALWAYS:
-        server.stopwatch.record_event_since(latency.AOF_SYNC, started_us)
-
-
-def _finish_sync(server: Server) -> None:
-    started_us = server.stopwatch.clock.now_us()
-    server.drivers.aof.finish_sync()
-    server.stopwatch.record_event_since(latency.AOF_SYNC, started_us)
+def _sync(server: Server, *, in_background: bool) -> None:
+    if not server.aof.begin_sync(server.monotonic_ms):
+        return
+    if in_background:
+        server.drivers.aof.start_sync()
+    else:
+        server.drivers.aof.sync()
 
 
 def _write(server: Server) -> None:
@@ -381,10 +413,7 @@ def _write(server: Server) -> None:
     started_us = stopwatch.clock.now_us()
     server.drivers.aof.write(aof.buffer.chunks())
     aof.set_written_offset(server.replication.history.offset)
-    if server.held_replies.is_on:
-        # Their stream may have waited for this write: see server/output.py.
-        for replica in server.replication.replicas.connected:
-            server.mark_pending(replica.client)
+    release_stream(server)
     stopwatch.record_event_since(latency.AOF_WRITE, started_us)
     if aof.is_syncing:
         stopwatch.record_event_since(latency.AOF_WRITE_DURING_SYNC, started_us)

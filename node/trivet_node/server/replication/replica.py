@@ -126,14 +126,25 @@ def link_lost(server: Server) -> None:
 
 
 def send_acknowledgement(server: Server, primary_link: PrimaryLinkState) -> None:
-    """Send `REPLCONF ACK <offset>` to the primary, and `FACK <offset>` for what is on disk."""
+    """Send `REPLCONF ACK <offset>` to the primary, and `FACK <offset>` for what is on disk.
+
+    With `appendfsync always`, only what is on disk counts as applied, and complete_acknowledgement() sends the rest.
+    """
     if primary_link.client is not None:
+        aof.flush(server)
         offset = server.replication.history.offset
-        request = [b"REPLCONF", b"ACK", b"%d" % offset]
-        if server.aof.buffer:
-            aof.flush(server)
         primary_link.synced_offset = server.aof.synced_offset(offset)
+        is_late = server.aof.must_sync and 0 <= primary_link.synced_offset < offset
+        primary_link.owed_offset = offset if is_late else -1
+        request = [b"REPLCONF", b"ACK", b"%d" % (primary_link.synced_offset if is_late else offset)]
         if primary_link.synced_offset >= 0:
             request += [b"FACK", b"%d" % primary_link.synced_offset]
         primary_link.client.reply.raw(encode_command(request))
         server.mark_pending(primary_link.client)
+
+
+def complete_acknowledgement(server: Server, primary_link: PrimaryLinkState) -> None:
+    """Acknowledge again if the disk has reached the offset that the last acknowledgement had to leave out."""
+    if 0 <= primary_link.owed_offset <= server.aof.synced_offset(server.replication.history.offset):
+        send_acknowledgement(server, primary_link)
+        primary_link.owed_offset = -1

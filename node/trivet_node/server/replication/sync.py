@@ -28,6 +28,7 @@ from trivet_node.replication.replicas import (
 )
 from trivet_node.server.failover import recovery
 from trivet_node.server.persistence.snapshots import must_save_history, save_if_due
+from trivet_node.server.propagation import release_stream
 from trivet_node.server.replication.offsets import count_offsets
 from trivet_node.server.replication.sentinels import report_change
 from trivet_node.server.replication.wait import unblock_satisfied_waits
@@ -110,11 +111,7 @@ def snapshot_sent(server: Server, replica: Replica) -> None:
         return
     server.reach(_SNAPSHOT_SENT)
     server.replication.replicas.mark_online(replica, server.monotonic_ms)
-    for part in replica.held:
-        replica.client.reply.raw(part)
-    replica.held = []
-    replica.held_bytes = 0
-    server.mark_pending(replica.client)
+    release_stream(server)
     server.log.notice(f"Synchronization with replica {replica.name()} succeeded")
 
 

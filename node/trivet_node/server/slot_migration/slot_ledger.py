@@ -32,7 +32,7 @@ def save(server: Server, text: str) -> bool:
         parse_ledger(text)
     except ValueError:
         return False
-    if not aof.store(server, True):
+    if not aof.flush_and_sync(server):
         return False
     table = machine.state.table
     saved = table.ledger

@@ -23,7 +23,7 @@ from trivet_node.server import cluster
 from trivet_node.server.connections.pause import PausedWait
 from trivet_node.server.execution import receipts
 from trivet_node.server.failover import failover, recovery, roles
-from trivet_node.server.persistence import aof, full_disk
+from trivet_node.server.persistence import full_disk
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
 from trivet_node.server.synchronous import facts, leases, output_commit, state_file
@@ -194,7 +194,8 @@ def _assert_rules(server: Server) -> None:
         return
     myself, proposal = in_sync.myself, machine.voting.proposer.proposal
     versions = [decided] if proposal is None else [decided, proposal]
-    assert local.syncs_each_burst or all(one.members != (myself,) for one in versions), "one copy: it syncs each burst"
+    is_alone = any(one.members == (myself,) for one in versions)
+    assert server.aof.are_syncs_required() or not is_alone, "one copy: it syncs each burst"
     assert not local.name or decided.primary != myself, "fence: a promoted node acknowledges nothing"
     assert held.is_on or server.role.is_replica, "stored: a primary holds its output"
     if held.is_serving:
@@ -334,8 +335,7 @@ def _abort_handover(server: Server) -> None:
 
 
 def _sync_each_burst(server: Server, is_on: bool) -> None:
-    server.local_member.sync_each_burst(is_on)
-    server.synchronous.data_stored(is_on and aof.store(server, True))
+    server.synchronous.data_stored(server.aof.require_syncs(is_on))
 
 
 def _forget_ledger(server: Server) -> None:

@@ -46,9 +46,10 @@ def grant(server: Server, request: list[bytes]) -> list[bytes]:
     return [b"ASKED", request[2], b"LEASE", b"%d" % lease_ms]
 
 
-def grant_while_busy(server: Server, link: PrimaryLinkState, data: bytes) -> bytes:
+def grant_while_busy(server: Server, link: PrimaryLinkState, data: bytes, verdict: bytes) -> bytes:
     """Take bytes of the stream that must wait for the running command. Return the answer to their last lease request.
 
+    `verdict` is BUSY, or MEMBER if this node only waits for its disk, which the primary must not count as silence.
     A lease also confirms the request's ledger, and this node cannot save another one now.
     """
     server.drivers.cron.tick_by(server.monotonic_ms)
@@ -58,7 +59,7 @@ def grant_while_busy(server: Server, link: PrimaryLinkState, data: bytes) -> byt
         return b""
     if server.cluster is not None and ledger_of(requests[-1]) not in ("", server.cluster.state.table.ledger):
         return b""
-    answer = [b"REPLCONF", b"ACK", b"%d" % max(0, link.stored_offset), b"BUSY", server.local_member.name.encode()]
+    answer = [b"REPLCONF", b"ACK", b"%d" % max(0, link.stored_offset), verdict, server.local_member.name.encode()]
     return encode_command(answer + grant(server, requests[-1]))
 
 

@@ -2,15 +2,14 @@
 
     serve() suspend()             whom this primary waits for, or that it does not serve
     step_down() switch_off()      the node becomes a replica; the mode ends
-    end_burst()                   store, acknowledge, ask for leases, release output
-    syncs_beside()                whether the node works on while its disk syncs
+    end_burst()                   acknowledge, ask for leases, release output
     sort_output() let_pass()      which output of a client waits
     note_read()                   a read of keys without unconfirmed writes waits only for the leases
 
 A replica has two answers to the stream and to the requests of leases.py. Servers that do not know them read them as
 plain acknowledgements.
 
-    REPLCONF ACK offset MEMBER name [ASKED time LEASE ms]     the replica's file has the offset; it grants a lease
+    REPLCONF ACK offset MEMBER name [ASKED time LEASE ms]     the replica has stored the offset; it grants a lease
     REPLCONF ACK offset FAILED name ASKED time LEASE ms       the replica cannot write its file, but grants a lease
 """
 
@@ -30,7 +29,8 @@ from trivet_node.clients.client import (
     Client,
 )
 from trivet_node.command import Command
-from trivet_node.persistence.aof import ALWAYS
+from trivet_node.persistence.aof import ON
+from trivet_node.replication.failover import WAITS_FOR_SYNC
 from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.replicas import ONLINE, Replica
 from trivet_node.server.connections import pause
@@ -88,8 +88,12 @@ def close_held(server: Server) -> None:
 
 
 def step_down(server: Server) -> None:
-    """Close the clients that wait, and hold no more output. Call this before a primary becomes a replica."""
+    """Close the clients that wait, and wait for no members any more. Call this before a primary becomes a replica."""
     if not server.held_replies.is_on:
+        # A cluster may have replaced this node before its replica got the writes that still wait for the disk.
+        for client in server.held_replies.held_clients() if server.cluster is not None else []:
+            if client.aof_write > server.aof.stored_write():
+                server.close_client(client, CLOSE_NOW)
         return
     close_held(server)
     if server.cluster is None and server.role.is_primary:
@@ -101,11 +105,9 @@ def step_down(server: Server) -> None:
 
 
 def switch_off(server: Server) -> None:
-    """Release all output, and hold no more."""
+    """Let output wait for no members any more."""
     if server.held_replies.is_on:
-        aof.store(server, server.local_member.syncs_each_burst)
-        for client in server.held_replies.switch_off():
-            server.mark_pending(client)
+        server.held_replies.switch_off()
         bookmarks.end_mode(server)
         pause.release_clients(server)
 
@@ -132,8 +134,9 @@ def note_read(server: Server, client: Client, command: Command, arguments: list[
     The read itself may have deleted an expired key. Subscribers and monitors can hear of other keys meanwhile.
     """
     if command.accepts(arguments) and client.flags & (SUBSCRIBED | MONITOR) == 0:
-        keys = command.quick_keys(arguments)
-        if keys is not None and not server.held_replies.recent.may_have_changed(keys):
+        recent = server.held_replies.recent
+        keys = command.quick_keys(arguments) if recent.has_unconfirmed else None
+        if not recent.has_unconfirmed or (keys is not None and not recent.may_have_changed(keys)):
             _settle(client, begin)
 
 
@@ -144,29 +147,15 @@ def _settle(client: Client, begin: i64) -> None:
         client.settled_position = position
 
 
-def syncs_beside(server: Server) -> bool:
-    """Return whether the replies to the unsynced writes can wait for a later offset of the sync, while the node works.
-
-    Then this node's sync overlaps with those of the members. In all unusual states, the node waits for its disk.
-    """
-    file, offset = server.aof, server.replication.history.offset
-    return (
-        server.held_replies.is_serving
-        and (server.local_member.syncs_each_burst or server.config.appendfsync == ALWAYS)
-        and server.call_depth == 0
-        and not file.refusal()
-        and 0 <= file.synced_offset(offset) < offset
-    )
-
-
 def end_burst(server: Server) -> None:
     """Do what must come between commands and their output."""
     held = server.held_replies
     if server.local_member.name and server.role.link is not None:
         _acknowledge(server, server.role.link)
+    if held.is_active:
+        _advance(server)
     if not held.is_on:
         return
-    _advance(server, (server.aof.is_syncing or server.aof.is_collecting(server.monotonic_ms)) and syncs_beside(server))
     held.note_lookups(server.keyspace.hits + server.keyspace.misses)
     if len(server.blocking) != 0:
         # A blocked client must soon learn that a member is silent (rule B7).
@@ -174,7 +163,7 @@ def end_burst(server: Server) -> None:
     leases.request_if_due(server)
     if held.has_timed_out():
         _give_up(server)
-    elif held.is_stalled and held.has_recovered():
+    elif held.is_stalled and held.makes_progress():
         server.log.notice("The members acknowledge writes again. Accepting commands.")
         held.set_stalled(False)
 
@@ -184,20 +173,19 @@ def sort_output(server: Server, client: Client) -> None:
     held = server.held_replies
     reply = client.reply
     size: i64 = len(reply)
-    is_unsafe = held.must_hold and size != client.dataless_bytes
-    if is_unsafe and held.may_read and client.dataless_bytes >= 0 and client.settled_position == reply.position():
-        is_unsafe = False
+    is_settled = client.dataless_bytes >= 0 and client.settled_position == reply.position()
+    is_unsafe = held.must_hold and size != client.dataless_bytes and not (is_settled and held.may_read)
     client.dataless_bytes = 0
     if size == 0 and not is_unsafe:
         return
     must_wait = client.held_chunks != 0 or (is_unsafe and not _is_exempt(client))
-    if must_wait and not held.has_leases():
+    if must_wait and held.is_on and not held.has_leases():
         held.want_leases()
         leases.request_if_due(server)
     client.flags |= GATED
     for chunk in reply.take_parts() if reply.is_large() else [reply.take()]:
         if must_wait:
-            held.hold(client, chunk)
+            held.hold(client, chunk, is_settled)
         elif len(chunk) != 0:
             client.released.append(chunk)
 
@@ -222,7 +210,7 @@ def member_failed(server: Server, replica: Replica, member: str, lease: tuple[in
     progress = held.acknowledgements.progress.get(member)
     if progress is not None and progress.replica is replica and member in held.acknowledgements.awaited:
         unsaved.has_member_failed = True
-        if unsaved.safe_offset >= 0:
+        if unsaved.are_hidden:
             member_acknowledged(server, replica, member, progress.offset, lease)
 
 
@@ -251,34 +239,32 @@ def _is_exempt(client: Client) -> bool:
 def _switch_on(server: Server) -> None:
     if not server.held_replies.is_on:
         _settle_output(server)
-        server.aof.unsaved.forget_offsets()
         server.held_replies.switch_on(server.replication.history.offset, server.stopwatch.clock.monotonic_ms())
 
 
-def _advance(server: Server, is_sync_beside: bool) -> None:
-    has_unstreamed_effects = server.call_depth != 0 and server.propagation.has_effects()
-    offset, unsaved = server.replication.history.offset, server.aof.unsaved
-    if is_sync_beside:
-        stored_offset = server.aof.synced_offset(offset)
-    else:
-        stored_offset = offset if aof.store(server, server.local_member.syncs_each_burst) else -1
-    if unsaved.safe_offset >= 0 and not server.aof.has_gap():
-        # Output shows nothing that was written after that offset.
-        offset = stored_offset = unsaved.safe_offset
-    elif stored_offset >= 0:
-        unsaved.stored_offset = stored_offset
-    if stored_offset >= 0 and not slot_ledger.update(server):
-        stored_offset = -1
-    now_ms = server.stopwatch.clock.monotonic_ms()
-    for client in server.held_replies.advance(offset, stored_offset, has_unstreamed_effects, now_ms):
+def _advance(server: Server) -> None:
+    held, file = server.held_replies, server.aof
+    # Saving a ledger writes the file too, so it comes first.
+    is_ledger_saved = not held.is_on or slot_ledger.update(server)
+    # Outside the mode, an append-only file that is off or incomplete promises nothing.
+    stored_write = file.stored_write() if held.is_on or file.state == ON else file.last_write
+    is_unfinished = server.call_depth != 0 and server.propagation.has_effects()
+    offset, now_ms = server.replication.history.offset, server.stopwatch.clock.monotonic_ms()
+    released = held.advance(file.last_write, offset, stored_write if is_ledger_saved else -1, is_unfinished, now_ms)
+    for client in released:
         server.mark_pending(client)
+    if released and held.is_drained() and server.replication.failover.state == WAITS_FOR_SYNC:
+        server.tick_soon()
+    if file.unsaved.are_hidden and not is_unfinished:
+        held.show_only_stored()
 
 
 def _settle_output(server: Server) -> None:
     """Decide about the output of the commands so far, before the state changes. That of a running one stays."""
     held = server.held_replies
-    if held.is_on:
-        _advance(server, False)
+    if held.is_active:
+        aof.flush(server)
+        _advance(server)
     for client in server.clients.values():
         if (len(client.reply) == 0 and client.dataless_bytes == 0) or client.flags & _NEVER_HELD != 0:
             continue
@@ -301,23 +287,19 @@ def _give_up(server: Server) -> None:
 
 
 def _acknowledge(server: Server, link: PrimaryLinkState) -> None:
-    replication = server.replication
-    member = server.local_member
-    client = link.client
-    offset = replication.history.offset
-    lease_request = link.lease_request
-    if client is None or (offset == link.stored_offset and lease_request is None):
+    """Tell the primary how far the file has come. The answer to a lease request does not wait for the disk."""
+    client, lease_request = link.client, link.lease_request
+    offset = server.aof.stored_offset(server.replication.history.offset)
+    if client is None or offset < 0 or server.replication.divergence:
         return
-    if replication.divergence:
+    has_failed = server.aof.write_error() != ""
+    if lease_request is None and (has_failed or offset <= link.stored_offset):
         return
-    is_stored = aof.store(server, member.syncs_each_burst)
-    if not is_stored and (lease_request is None or not server.aof.write_error() or server.aof.has_gap()):
-        return
-    request = [b"REPLCONF", b"ACK", b"%d" % offset, b"MEMBER" if is_stored else b"FAILED", member.name.encode()]
+    link.stored_offset = max(link.stored_offset, offset)
+    link.lease_request = None
+    verdict = b"FAILED" if has_failed else b"MEMBER"
+    request = [b"REPLCONF", b"ACK", b"%d" % link.stored_offset, verdict, server.local_member.name.encode()]
     if lease_request is not None:
         request += leases.grant(server, lease_request)
-    if is_stored:
-        link.stored_offset = offset
-    link.lease_request = None
     client.reply.raw(encode_command(request))
     server.mark_pending(client)

@@ -10,7 +10,7 @@ from trivet_wire.replies import encode_command
 
 def written(node: TestClusterNode) -> list[list[bytes]]:
     """Return the commands in the append-only file."""
-    aof.flush(node.server, at_once=True)
+    aof.write_now(node.server)
     lines = b"".join(node.host.aof_files).splitlines(keepends=True)
     return parse_replies(b"".join([line for line in lines if not line.startswith(b"#")]))
 

@@ -22,7 +22,7 @@ def node_with_aof(appendfsync: str = "everysec", **settings: object) -> TestNode
 
 def written(node: TestNode) -> list[list[bytes]]:
     """Return the commands in the files, after all effects are written."""
-    aof.flush(node.server, at_once=True)
+    aof.write_now(node.server)
     lines = b"".join(node.host.aof_files).splitlines(keepends=True)
     return parse_replies(b"".join([line for line in lines if not line.startswith(b"#")]))
 
@@ -68,18 +68,18 @@ def test_always_syncs_once_for_each_burst() -> None:
     client = node.connect()
     client.run("SET a 1")
     client.run("SET b 1")
-    assert node.host.aof_synced == b""
+    assert node.host.actions == []
     aof.flush(node.server)
-    assert node.host.aof_synced == node.host.aof_files[0] != b""
+    assert node.host.actions == ["start sync"]
+    assert len(parse_replies(node.host.aof_files[0])) == 3
 
 
 def test_always_ends_the_node_after_a_failed_sync() -> None:
     node = node_with_aof(appendfsync="always")
     node.connect().run("SET a 1")
     aof.flush(node.server)
-    node.host.aof_errors = [OSError(5, "Input/output error")]
     with pytest.raises(SystemExit):
-        aof.flush_and_sync(node.server)
+        aof.sync_ended(node.server, "Input/output error")
 
 
 def test_every_second_syncs_beside_the_event_loop() -> None:
@@ -141,7 +141,7 @@ def test_writes_are_refused_until_the_file_can_be_written() -> None:
     assert written(node) == [[b"SELECT", b"0"], [b"SET", b"a", b"1"], [b"SELECT", b"0"], [b"SET", b"a", b"3"]]
 
 
-def test_a_failed_sync_refuses_writes_and_is_followed_by_a_rewrite() -> None:
+def test_a_failed_sync_refuses_writes_until_a_rewrite_has_stored_all_data_anew() -> None:
     node = node_with_aof()
     client = node.connect()
     client.run("SET a 1")
@@ -149,9 +149,10 @@ def test_a_failed_sync_refuses_writes_and_is_followed_by_a_rewrite() -> None:
     aof.sync_ended(node.server, "Input/output error")
     assert client.run("SET a 2") == "MISCONF Errors writing to the AOF file: Input/output error"
     node.tick(1000)
-    aof.sync_ended(node.server, "")
-    assert client.run("SET a 2") == b"OK"
     assert "rewrite aof" in node.host.actions
+    assert client.run("SET a 2").startswith("MISCONF")
+    aof.rewrite_ended(node.server, True)
+    assert client.run("SET a 2") == b"OK"
 
 
 def test_a_rewrite_starts_when_the_file_has_grown() -> None:
@@ -178,7 +179,7 @@ def test_the_first_command_after_a_rewrite_selects_its_database() -> None:
     client.run("SET a 1")
     client.run("BGREWRITEAOF")
     client.run("SET a 2")
-    aof.flush(node.server, at_once=True)
+    aof.write_now(node.server)
     assert parse_replies(node.host.aof_files[1]) == [[b"SELECT", b"0"], [b"SET", b"a", b"2"]]
 
 
@@ -243,7 +244,7 @@ def test_a_failed_sync_of_a_closed_file_refuses_no_writes() -> None:
     client = node.connect()
     client.run("SET a 1")
     aof.flush(node.server)
-    client.run("CONFIG SET appendonly no")
+    aof.restart(node.server, "snapshot.rdb")
     aof.sync_ended(node.server, "Input/output error")
     assert client.run("SET a 2") == b"OK"
 
@@ -281,10 +282,12 @@ def test_a_shutdown_does_not_drop_writes_that_the_file_lacks() -> None:
 def test_only_a_later_rewrite_makes_up_for_a_failed_sync() -> None:
     node = node_with_aof()
     node.run("BGREWRITEAOF")
+    node.run("SET a 1")
+    aof.write_now(node.server)
     node.host.aof_errors = [OSError(5, "Input/output error")]
     assert aof.write_durably(node.server) == "Input/output error"
     for succeeded in (True, False, True):
-        assert aof.write_durably(node.server) == "it needs a rewrite after a failed fsync"
+        assert aof.write_durably(node.server) == "Input/output error"
         aof.rewrite_ended(node.server, succeeded)
         node.tick(100)
     assert aof.write_durably(node.server) == ""
@@ -330,7 +333,7 @@ def test_the_end_of_a_file_is_a_point_of_the_replication_history(missing_bytes: 
     client.run_all("MULTI\r\nSET c 1\r\nSET d " + "x" * 200 + "\r\nEXEC")
     if not missing_bytes:
         complete = int(client.info("replication")["master_repl_offset"])
-    aof.flush(node.server, at_once=True)
+    aof.write_now(node.server)
 
     data = b"".join(node.host.aof_files)
     again = TestNode(Config())
@@ -350,7 +353,7 @@ def test_the_file_of_a_replica_ends_with_its_offset(can_resume: bool) -> None:
     link_connected(node.server, primary.client)
     for request in (b"SET a 1\r\n", b"SET b 1\r\n"):
         primary.send(request)
-        aof.flush(node.server, at_once=True)
+        aof.write_now(node.server)
         node.server.replication.can_resume = can_resume
     point = load(TestNode(Config()), b"".join(node.host.aof_files))
     # Data that goes beyond its point gets a history of its own, which no primary continues.

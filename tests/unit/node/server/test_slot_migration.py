@@ -433,7 +433,9 @@ def test_the_target_has_the_keys_on_disk_before_it_claims_the_slots(bus: Bus) ->
     assert target.run("CONFIG SET appendonly yes appendfsync everysec") == b"OK"
     aof.rewrite_ended(target.server, succeeded=True)
     # A slow sync delays the writes of the file.
-    target.server.aof.is_syncing = True
+    target.server.aof.append(b"#note\r\n")
+    aof.write_now(target.server)
+    assert target.server.aof.begin_sync(0)
     source.run("SET a value")
     transfer = start(bus)
     while source.server.slot_exports:
@@ -452,7 +454,8 @@ def test_a_failed_sync_on_the_target_ends_the_migration(bus: Bus, state: str | N
     for _ in range(20):
         # The writes succeed.
         target.host.aof_errors = []
-        aof.flush(target.server, at_once=True)
+        target.server.aof.append(b"#note\r\n")
+        aof.write_now(target.server)
         target.host.aof_errors = [OSError(5, "Input/output error")]
         transfer.step()
     assert field(source, b"state") == b"failed"
@@ -471,7 +474,7 @@ def test_a_single_node_loads_the_files_of_source_and_target(bus: Bus, tmp_path) 
     source.run("INCR {a}7")
     transfer.finish()
     for node in bus.nodes:
-        aof.flush(node.server, at_once=True)
+        aof.write_now(node.server)
     with contextlib.closing(ScriptedWorld()) as world:
         for file, expected in (
             (b"".join(target.host.aof_files), [1000, b"2", 100]),
@@ -494,7 +497,7 @@ def test_a_replica_records_the_end_of_an_import_without_keys(bus: Bus) -> None:
     aof.started(replica.server, 0, 0)
     start(bus).finish()
     replica.update()
-    aof.flush(replica.server, at_once=True)
+    aof.write_now(replica.server)
     assert b"FINISH" in replica.host.aof_files[0]
 
 

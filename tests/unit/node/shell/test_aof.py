@@ -39,7 +39,11 @@ async def test_a_sync_fails_if_the_thread_has_received_the_error(server, monkeyp
             raise OSError(5, "Input/output error")
 
     monkeypatch.setattr(os, "fdatasync", fail_in_the_thread)
-    server.drivers.aof.start_sync()
+    server.aof.append(b"#note\r\n")
+    server.aof.await_buffer()
+    server.aof.require_syncs(True)
+    aof.flush(server)
+    assert server.aof.is_syncing
     assert aof.write_durably(server) == "Input/output error"
 
 

@@ -247,7 +247,7 @@ def test_a_client_with_too_much_held_output_is_read_again_after_its_release(node
     output_commit.serve(node.server, ["silent"], 1000)
     with closing(node.connect()) as sock:
         sock.sendall(b"SETRANGE k %d x\r\nGET k\r\n" % HELD_MAX_BYTES)
-        while not node.server.held_replies.is_full():
+        while not node.server.held_replies.is_full(0, 0):
             node.reactor.burst(0.01)
         sock.sendall(b"DEL k\r\n")
         assert node.reactor.burst(0.01) == 0

@@ -20,6 +20,7 @@ from trivet_node.keyspace.slot_migration import keys_in_slot
 from trivet_node.search.catalog import Entry, decode_entries, encode_entries
 from trivet_node.search.turns import Turns
 from trivet_node.server.connections.admission import refused_write
+from trivet_node.server.persistence.full_disk import has_unsaved_writes
 from trivet_node.server.search import deletion, queries, upkeep
 from trivet_node.server.search.changes import deletes_documents, plan_change, require_access
 from trivet_node.server.search.cluster.messages import (
@@ -75,7 +76,7 @@ def hindrance(server: Server, state: ClusterState, is_write: bool) -> Later | No
     if server.pauses.kind not in permitted_pauses:
         return Later(b"has paused its clients")
     # A search must not show the writes that the disk has refused.
-    refused = refused_write(server, server.checks) if is_write or server.aof.unsaved.exist() else None
+    refused = refused_write(server, server.checks) if is_write or has_unsaved_writes(server) else None
     return None if refused is None else Later(b"refuses writes with " + refused.partition(b" ")[0])
 
 

@@ -292,7 +292,7 @@ def _try_to_finish(server: Server, wait: ShardsWait) -> bool:
 def _end_change(server: Server, client: Client) -> None:
     # This node has written its part without a client. WAIT and WAITAOF must still cover that.
     client.write_offset = server.replication.history.offset
-    client.aof_write = server.aof.next_write if server.aof.buffer else server.aof.next_write - 1
+    client.aof_write = server.aof.last_write
     if client.numbering is not None:
         # The request has got its number at its start.
         client.numbering.is_waiting = False

@@ -1,6 +1,6 @@
 """Acknowledgements and leases: what the primary has received, and what this node gives. Times are monotonic.
 
-stored   A member acknowledges an offset when its append-only file has it.
+stored   A member acknowledges an offset when its append-only file has it. It grants leases without its disk.
 lease    A member that has granted a lease does not serve before the lease has ended. The primary counts a lease from
          its own request, and uses only nine tenths of it. So the two clocks may differ in rate, and by any offset.
 demand   The primary renews its leases only while they are used. Otherwise it asks just to find silent members.
@@ -35,8 +35,6 @@ class LocalMember:
         # Empty while it acknowledges nothing to a primary.
         self.name: str = ""
         self.granted_until_ms: int = 0
-        # Data counts as stored only when it is on disk, whatever appendfsync says. This also applies to a primary.
-        self.syncs_each_burst: bool = False
 
     def acknowledge_as(self, name: str) -> None:
         self.name = name
@@ -52,9 +50,6 @@ class LocalMember:
     def forget_leases(self) -> None:
         """Call this only if the primary has given them up. To serve again, it needs new ones: see end_leases()."""
         self.granted_until_ms = 0
-
-    def sync_each_burst(self, is_on: bool) -> None:
-        self.syncs_each_burst = is_on
 
 
 @final
@@ -194,9 +189,8 @@ class Acknowledgements:
                 return _LEASE_REQUEST_EVERY_MS
         return _IDLE_MS
 
-    def stored_offset(self, own_offset: int) -> int:
-        """Return the offset that this node and all awaited members have."""
-        offset = own_offset
+    def stored_offset(self, offset: int) -> int:
+        """Return how much of the stream up to `offset` all awaited members have."""
         for name in self.awaited:
             offset = min(offset, self.progress[name].offset)
         return offset

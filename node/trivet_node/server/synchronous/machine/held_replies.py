@@ -1,8 +1,9 @@
-"""Output commit: a primary holds its output until no failover can contradict it.
+"""Output commit: a node holds its output until no crash and no failover can contradict it.
 
-Output has the replication offset and the time of the burst that made it. The rules:
+Output has the position and the time of the burst that made it. A position is a write to this node's append-only file,
+and an offset of the replication stream. Without synchronous replication there are no members, and only the file counts.
 
-    stored      Output leaves when this node and all members have that offset in their append-only files.
+    stored      Output leaves when this node has stored that write, and all members have stored that offset.
     read        A read of keys whose writes are all stored in this way needs only the leases: see recent_writes.py.
     lease       Output leaves when all members have granted a lease that ends after that time. So no other primary had
                 served when the output was made.
@@ -23,7 +24,7 @@ from trivet_node.clients.client import GATED, Client
 from trivet_node.replication.recent_writes import RecentWrites
 from trivet_node.server.synchronous.machine.acknowledgements import Acknowledgements
 
-# With more held output or unacknowledged stream than this, the node reads no requests of clients that wait already.
+# With more held output or unstored writes than this, the node reads no requests that would add much.
 HELD_MAX_BYTES: Final = 8 * 1024 * 1024
 # The memory that one held reply needs beside its bytes.
 _REPLY_OVERHEAD_BYTES: Final = 128
@@ -32,6 +33,9 @@ _ABSENCE_MS: Final = 150
 _TIMEOUT_MS: Final = 10_000
 # More than a round trip within a region, and an fsync of a spinning disk.
 _LONG_WAIT_MS: Final = 30
+_ANY_OFFSET: Final = 1 << 61
+# The write that will have the effects of a command that still runs.
+_LATER_WRITE: Final = 1 << 61
 
 
 @final
@@ -52,10 +56,11 @@ class Publication:
 class _Batch:
     """The held output of one burst: `chunks[i]` is for `clients[i]`."""
 
-    def __init__(self, offset: int, made_ms: int, absent_ms: int, was_serving: bool) -> None:
+    def __init__(self, write: i64, offset: int, made_ms: int, absent_ms: int, was_serving: bool) -> None:
+        self.write: i64 = write
         self.offset: int = offset
         self.made_ms: int = made_ms
-        # Since when this node's own files have the offset; -1 before. Only a wait after that is due to a member.
+        # Since when this node's own files have the write; -1 before. Only a wait after that is due to a member.
         self.stored_ms: int = -1
         self.absent_ms: int = absent_ms
         self.was_serving: bool = was_serving
@@ -69,8 +74,11 @@ class HeldReplies:
     def __init__(self, changes: Changes, recent: RecentWrites) -> None:
         self.acknowledgements: Acknowledgements = Acknowledgements()
         self.recent: RecentWrites = recent
+        # Whether output may have to wait at all; whether this is a synchronous primary; whether that one serves.
+        self.is_active: bool = False
         self.is_on: bool = False
         self.is_serving: bool = False
+        self._waits_for_disk: bool = False
         # Whether the output of this burst must wait, and whether that is so only if it can show an unconfirmed write.
         self.must_hold: bool = False
         self.may_read: bool = False
@@ -85,37 +93,46 @@ class HeldReplies:
         self.waited_ms: int = 0
         self.waits: int = 0
         self.closed_clients: int = 0
+        # Reads that wait only for leases have their own queue, so that they do not wait behind writes.
         self._batches: deque[_Batch] = deque()
+        self._reads: deque[_Batch] = deque()
         self._newest: _Batch | None = None
         # Messages that commands have published since the last advance(), and those that may be sent.
         self._publications: list[Publication] = []
         self.released_publications: list[Publication] = []
         self._timeout_ms: int = _TIMEOUT_MS
         self._absent_ms: int = 0
-        # The end of the stream, of this node's file, and of what clients may have seen.
+        # The position that new output needs; what this node has stored; the end of what clients may have seen.
+        self._write: i64 = 0
         self._offset: int = 0
-        self._own_offset: int = -1
+        self._stored_write: i64 = -1
         self._shown_offset: int = 0
-        self._has_unstreamed_effects: bool = False
+        # The clients from which the shell reads nothing, because too much is held.
+        self.throttled: dict[Client, None] = {}
         self._lookups: i64 = 0
         self._changes: Changes = changes
 
+    def wait_for_disk(self, is_on: bool) -> None:
+        """Hold output for this node's own disk also without synchronous replication, or cease to."""
+        self._waits_for_disk = is_on
+        self._follow_settings()
+
     def switch_on(self, offset: int, now_ms: int) -> None:
         """Begin suspended. Clients may have seen everything up to `offset`."""
-        self.is_on = True
-        self.must_hold = True
+        self.is_on = self.must_hold = True
+        self.may_read = False
         self.now_ms = now_ms
-        self._offset = offset
-        self._own_offset = -1
-        self._shown_offset = offset
+        self._offset = self._shown_offset = offset
         self._changes.report()
+        self._follow_settings()
 
     def serve(self, awaited: list[str], timeout_ms: int, now_ms: int) -> None:
         assert self.is_on
         if not self.is_serving:
             self.is_serving = True
             self.acknowledgements.end_leases()
-            self.recent.restart()
+            # The members may lack what this node had before it began to serve.
+            self.recent.note(None)
             self._changes.report()
         self.acknowledgements.wait_for(awaited, now_ms)
         self._timeout_ms = timeout_ms
@@ -140,64 +157,62 @@ class HeldReplies:
         self._newest = None
         self._changes.report()
 
-    def switch_off(self) -> list[Client]:
-        """Release all output, and forget all acknowledgements. Return the clients that have output now."""
-        clients: list[Client] = []
-        while self._batches:
-            self._release_oldest(clients)
-        self.released_publications += self._publications
-        self._publications = []
-        self.is_on = False
-        self.is_serving = False
-        self.must_hold = self.may_read = False
-        self.is_stalled = False
-        self.recent.switch_off()
+    def switch_off(self) -> None:
+        """Forget all acknowledgements. From the next advance() on, output waits only for this node's disk."""
+        self.is_on = self.is_serving = self.is_stalled = False
         self.acknowledgements.clear()
         self._changes.report()
-        return clients
 
-    def advance(self, offset: int, own_offset: int, has_unstreamed_effects: bool, now_ms: int) -> list[Client]:
-        """End a burst at `offset`, and release what may leave. Return the clients that have output now.
+    def advance(self, write: i64, offset: int, stored_write: i64, is_unfinished: bool, now_ms: int) -> list[Client]:
+        """End a burst at a position, and release what may leave. Return the clients that have output now.
 
-        This node's files have `own_offset`; -1 after an error. `has_unstreamed_effects`: a command that still runs has
-        changed data, and its effects will be the next bytes of the stream. The caller reads `now_ms` afterwards.
+        This node has stored `stored_write`; -1 after an error. `is_unfinished`: a command that still runs has changed
+        data, and its effects will be the next bytes of the stream. The caller reads `now_ms` afterwards.
         """
         self._set_time(now_ms)
-        own_offset_before, self._own_offset = self._own_offset, own_offset
-        self._offset = offset + 1 if has_unstreamed_effects else offset
-        self._has_unstreamed_effects = has_unstreamed_effects
-        self._newest = None
-        if own_offset > own_offset_before:
+        self._set_position(write, offset, is_unfinished)
+        stored_before, self._stored_write = self._stored_write, stored_write
+        if stored_write > stored_before:
             self._note_stored()
         if self._publications:
             self._open_batch().publications = self._publications
             self.held_bytes += sum([each.size_bytes() for each in self._publications])
             self._publications = []
-        if self._batches:
+        if not self.is_drained():
             self.want_leases()
-        stored = self.acknowledgements.stored_offset(self._own_offset)
+        stored = self.acknowledgements.stored_offset(offset) if self.is_on else _ANY_OFFSET
         lease_end_ms = self.acknowledgements.lease_end_ms()
-        self._shown_offset = max(self._shown_offset, stored)
+        is_suspended = self.is_on and not self.is_serving
+        if self.is_on:
+            self._shown_offset = max(self._shown_offset, stored)
         clients: list[Client] = []
-        while self._batches:
-            batch = self._batches[0]
-            if batch.offset > stored or batch.made_ms >= lease_end_ms or not (self.is_serving or batch.was_serving):
-                break
-            if 0 <= batch.stored_ms <= now_ms - _LONG_WAIT_MS:
-                self._blame_latest_member()
-            self._release_oldest(clients)
-        self.must_hold = not self.is_serving or self._offset > stored or now_ms >= lease_end_ms
-        self.may_read = own_offset >= 0 and self.has_leases()
-        if self.recent.has_unconfirmed and self.is_serving:
-            if not has_unstreamed_effects:
-                self.recent.end_burst(offset)
-            self.recent.confirm(stored)
+        for queue in (self._reads, self._batches):
+            while queue:
+                batch = queue[0]
+                is_stored = batch.write <= stored_write and batch.offset <= stored
+                if not is_stored or batch.made_ms >= lease_end_ms or (is_suspended and not batch.was_serving):
+                    break
+                if 0 <= batch.stored_ms <= now_ms - _LONG_WAIT_MS:
+                    self._blame_latest_member()
+                self._release(queue.popleft(), clients)
+        self.may_read = stored_write >= 0 and not is_suspended and now_ms < lease_end_ms
+        self.must_hold = not self.may_read or self._write > stored_write or self._offset > stored
+        if self.recent.has_unconfirmed and not is_suspended:
+            if not is_unfinished:
+                self.recent.end_burst(offset, write)
+            self.recent.confirm(stored, stored_write)
+        self._follow_settings()
         return clients
 
-    def hold(self, client: Client, chunk: bytes) -> None:
+    def show_only_stored(self) -> None:
+        """Call this after advance(), if no output shows a write that is not stored. Then it needs only the leases."""
+        self._write, self._offset = 0, -1
+        self.must_hold = not self.may_read
+
+    def hold(self, client: Client, chunk: bytes, shows_only_stored: bool = False) -> None:
         """Hold output that was made before the last advance()."""
-        assert self.is_on
-        batch = self._open_batch()
+        assert self.is_active
+        batch = self._open_read_batch() if shows_only_stored and client.held_chunks == 0 else self._open_batch()
         batch.clients.append(client)
         batch.chunks.append(chunk)
         client.flags |= GATED
@@ -224,6 +239,7 @@ class HeldReplies:
         """Drop all held output. Return its clients, which the caller must close."""
         clients = self.held_clients()
         self._batches.clear()
+        self._reads.clear()
         self._newest = None
         self.held_bytes = 0
         return clients
@@ -245,31 +261,37 @@ class HeldReplies:
 
     def waiting_ms(self) -> int:
         """Return for how long the oldest output has been held."""
-        if not self._batches:
-            return 0
-        batch = self._batches[0]
-        return self.now_ms - batch.made_ms - (self._absent_ms - batch.absent_ms)
+        waiting_ms = 0
+        for queue in (self._reads, self._batches):
+            if queue:
+                waiting_ms = max(waiting_ms, self.now_ms - queue[0].made_ms - (self._absent_ms - queue[0].absent_ms))
+        return waiting_ms
 
     def has_timed_out(self) -> bool:
-        return self.waiting_ms() > self._timeout_ms and not self._has_unstreamed_effects
+        """A slow disk alone causes no timeout: each node has a limit for its own."""
+        return self.waiting_ms() > self._timeout_ms and self._write != _LATER_WRITE and not self.makes_progress()
 
-    def has_recovered(self) -> bool:
-        """Return whether new output would leave before the timeout again."""
+    def makes_progress(self) -> bool:
+        """Return whether this node serves, can store writes, and hears from its members."""
         is_late = any(self.silence_ms(member) > self._timeout_ms // 2 for member in self.acknowledgements.awaited)
-        return self._own_offset == self._offset and not is_late
+        return self.is_serving and self._stored_write >= 0 and not is_late
 
     def held_clients(self) -> list[Client]:
-        return list({client.id: client for batch in self._batches for client in batch.clients}.values())
+        return list(
+            {client.id: client for batch in (*self._reads, *self._batches) for client in batch.clients}.values()
+        )
 
     def is_drained(self) -> bool:
-        return not self._batches
+        return not self._batches and not self._reads
 
-    def is_full(self) -> bool:
-        return self.held_bytes > HELD_MAX_BYTES or self._offset - self._shown_offset > HELD_MAX_BYTES
+    def is_full(self, buffer_bytes: i64, offset: int) -> bool:
+        """Return whether too much waits: here, in the buffer of the file, or in the stream that ends at `offset`."""
+        is_behind = self.is_serving and offset - self._shown_offset > HELD_MAX_BYTES
+        return is_behind or self.held_bytes > HELD_MAX_BYTES or buffer_bytes > HELD_MAX_BYTES
 
     def check_invariants(self) -> None:
-        batches = self._batches
-        assert self.is_on or not (batches or self.is_serving or self.must_hold), "nothing is held while the mode is off"
+        batches = [*self._reads, *self._batches]
+        assert self.is_active or not (batches or self.is_on or self.must_hold), "nothing is held without a reason"
         assert self.is_serving or self.must_hold or not self.is_on, "suspended: new output waits"
         size = 0
         for batch in batches:
@@ -278,21 +300,40 @@ class HeldReplies:
             size += sum([one.size_bytes() for one in batch.publications])
         assert self.held_bytes == size
 
+    def _follow_settings(self) -> None:
+        is_active = self.is_on or self._waits_for_disk or not self.is_drained() or self.must_hold
+        if is_active != self.is_active:
+            self.is_active = is_active
+            self.recent.switch(is_active)
+
+    def _set_position(self, write: i64, offset: int, is_unfinished: bool) -> None:
+        if self._write == _LATER_WRITE and not is_unfinished:
+            for batch in self._batches:
+                batch.write = min(batch.write, write)
+        self._write, self._offset = (_LATER_WRITE, offset + 1) if is_unfinished else (write, offset)
+        self._newest = None
+
     def _open_batch(self) -> _Batch:
         batch = self._newest
         if batch is None:
-            batch = _Batch(self._offset, self.now_ms, self._absent_ms, self.is_serving)
+            batch = _Batch(self._write, self._offset, self.now_ms, self._absent_ms, self.is_serving or not self.is_on)
             self._newest = batch
             self._batches.append(batch)
-            if batch.offset <= self._own_offset:
+            if batch.write <= self._stored_write:
                 batch.stored_ms = self.now_ms
         return batch
+
+    def _open_read_batch(self) -> _Batch:
+        was_serving = self.is_serving or not self.is_on
+        if not self._reads or self._reads[-1].made_ms != self.now_ms or self._reads[-1].was_serving != was_serving:
+            self._reads.append(_Batch(0, -1, self.now_ms, self._absent_ms, was_serving))
+        return self._reads[-1]
 
     def _note_stored(self) -> None:
         for batch in reversed(self._batches):
             if batch.stored_ms >= 0:
                 break
-            if batch.offset <= self._own_offset:
+            if batch.write <= self._stored_write:
                 batch.stored_ms = self.now_ms
 
     def _set_time(self, now_ms: int) -> None:
@@ -307,9 +348,7 @@ class HeldReplies:
         if member is not None:
             member.count_delay(self.waiting_ms(), self.now_ms)
 
-    def _release_oldest(self, clients: list[Client]) -> None:
-        batch = self._batches.popleft()
-        self._newest = None
+    def _release(self, batch: _Batch, clients: list[Client]) -> None:
         self.waited_ms += self.now_ms - batch.made_ms
         self.waits += 1
         for index, client in enumerate(batch.clients):

@@ -37,7 +37,7 @@ class Primary:
         self.held.serve(["b"], TIMEOUT_MS, self.now_ms)
 
     def end_burst(self, is_stored=True, is_script_running=False):
-        self.held.advance(self.offset, self.offset if is_stored else -1, is_script_running, self.now_ms)
+        self.held.advance(self.offset, self.offset, self.offset if is_stored else -1, is_script_running, self.now_ms)
         self.held.check_invariants()
 
     def wait(self, duration_ms, **burst):
@@ -145,14 +145,14 @@ def test_a_stall_ends_when_the_member_answers_again_although_it_is_still_behind(
     primary.wait(50)
     assert primary.acknowledgements.take_lease_request(primary.now_ms) >= 0
     primary.wait(TIMEOUT_MS)
-    assert not primary.held.has_recovered()
+    assert not primary.held.makes_progress()
     primary.answer(primary.member, offset=10)
-    assert primary.held.has_recovered()
+    assert primary.held.makes_progress()
 
 
 def test_a_stall_does_not_end_while_the_own_file_lacks_writes(primary):
     primary.answer(primary.member, is_stored=False)
-    assert not primary.held.has_recovered()
+    assert not primary.held.makes_progress()
 
 
 def test_a_member_that_delays_all_output_is_slow_until_the_primary_ceases_to_wait_for_it(primary):
@@ -167,16 +167,16 @@ def test_a_member_that_delays_all_output_is_slow_until_the_primary_ceases_to_wai
 
 def test_large_replies_to_reads_slow_their_clients_down_as_writes_do(primary):
     primary.write()
-    assert not primary.held.is_full()
+    assert not primary.held.is_full(0, primary.offset)
     primary.held.hold(primary.client, bytes(HELD_MAX_BYTES))
-    assert primary.held.is_full()
+    assert primary.held.is_full(0, primary.offset)
 
 
-@pytest.mark.parametrize("remnant", ["output", "is_serving", "must_hold"])
+@pytest.mark.parametrize("remnant", ["output", "is_on", "must_hold"])
 def test_an_assertion_finds_what_is_left_after_the_end_of_the_mode(primary, remnant):
     held = primary.held
     if remnant == "output":
         held.hold(primary.client, b"+OK\r\n")
-    held.is_on, held.is_serving, held.must_hold = False, remnant == "is_serving", remnant == "must_hold"
+    held.is_active, held.is_on, held.must_hold = False, remnant == "is_on", remnant == "must_hold"
     with pytest.raises(AssertionError, match="nothing is held"):
         held.check_invariants()

@@ -166,9 +166,10 @@ def test_only_the_files_of_members_count(pair, fault):
 
 
 def test_the_only_copy_is_on_disk_before_replies_leave(pair):
+    pair.server.drivers.aof.finish_sync()
     client = pair.send("SET first 1")
     assert pair.read(client) == []
-    pair.server.local_member.sync_each_burst(True)
+    pair.server.aof.require_syncs(True)
     output_commit.serve(pair.server, [], TIMEOUT_MS)
     for value in (b"first", b"second"):
         assert pair.read(client) == []
@@ -206,6 +207,7 @@ def test_the_writes_during_a_sync_share_the_next_one(durable):
     assert durable.primary.host.aof_files[-1].count(b"INCR") == 1
     durable.end_sync()
     assert [durable.read(client) for client in (first, *others)] == [[1], [], []]
+    durable.exchange()
     durable.end_sync()
     assert [durable.read(client) for client in others] == [[2], [3]]
 
@@ -224,7 +226,8 @@ def test_the_end_of_the_mode_releases_no_write_that_the_disk_lacks(durable):
     client = durable.send("SET a 3")
     assert durable.read(client) == []
     output_commit.switch_off(durable.server)
-    assert b"$1\r\n3" in durable.primary.host.aof_synced
+    assert durable.read(client) == []
+    durable.end_sync()
     assert durable.read(client) == [b"OK"]
 
 
@@ -385,11 +388,11 @@ def test_a_suspended_primary_runs_commands_later(pair):
 def test_a_slow_member_slows_writers_down(pair, before):
     client = pair.send(before)
     for _ in range(8):
-        assert not output.is_throttled(pair.server, client)
+        assert not output.throttle(pair.server, client)
         pair.read(pair.send(encode_request(["SET", "k", b"x" * (HELD_MAX_BYTES // 8)]), client))
-    assert output.is_throttled(pair.server, client)
+    assert output.throttle(pair.server, client)
     pair.exchange()
-    assert not output.is_throttled(pair.server, client)
+    assert not output.throttle(pair.server, client)
 
 
 def test_messages_of_a_running_script_wait_for_its_writes(pair):
