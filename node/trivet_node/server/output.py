@@ -37,9 +37,8 @@ def prepare(server: Server) -> None:
         for publication in held.take_publications():
             send_publication(server, publication)
     if held.throttled and not _is_full(server):
-        for client in held.throttled:
+        for client in held.take_throttled():
             server.mark_pending(client)
-        held.throttled = {}
     if server.replication.withheld and not holds_writes(server):
         _end_withholding(server)
 
@@ -80,7 +79,7 @@ def throttle(server: Server, client: Client) -> bool:
         may_add_much = client.held_chunks != 0 or client.parser.has_long_bulk
     if not may_add_much or not _is_full(server):
         return False
-    server.held_replies.throttled[client] = None
+    server.held_replies.throttle(client)
     return True
 
 

@@ -289,6 +289,13 @@ class HeldReplies:
         is_behind = self.is_serving and offset - self._shown_offset > HELD_MAX_BYTES
         return is_behind or self.held_bytes > HELD_MAX_BYTES or buffer_bytes > HELD_MAX_BYTES
 
+    def throttle(self, client: Client) -> None:
+        self.throttled[client] = None
+
+    def take_throttled(self) -> list[Client]:
+        clients, self.throttled = list(self.throttled), {}
+        return clients
+
     def check_invariants(self) -> None:
         batches = [*self._reads, *self._batches]
         assert self.is_active or not (batches or self.is_on or self.must_hold), "nothing is held without a reason"
