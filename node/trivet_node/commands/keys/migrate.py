@@ -108,9 +108,9 @@ def migrate(server: Server, client: Client, arguments: list[bytes]) -> None:
     payloads = _payloads(server, values, options, preamble)
     restores = [_restore_request(server, client, *pair, options) for pair in zip(keys, payloads, strict=True)]
     server.reach(_SENDING)
-    result = _send_keys(server, client, options, keys, preamble, restores)
+    result = _send_keys(server, client, options, keys, preamble + restores)
     if result.was_closed:
-        result = _send_keys(server, client, options, keys, preamble, restores)
+        result = _send_keys(server, client, options, keys, preamble + restores)
     if result.outcome == NOT_CONNECTED:
         raise CommandError(_IO_ERRORS[NOT_CONNECTED])
     refused = [line[1:] for line in result.lines if line.startswith(b"-")]
@@ -141,21 +141,17 @@ def _payloads(server: Server, values: list[object], options: MigrateOptions, pre
 
 
 def _send_keys(
-    server: Server,
-    client: Client,
-    options: MigrateOptions,
-    keys: list[bytes],
-    preamble: list[bytes],
-    restores: list[bytes],
+    server: Server, client: Client, options: MigrateOptions, keys: list[bytes], requests: list[bytes]
 ) -> MigrateResult:
     """Make one attempt, and doubt the keys that may stay on both nodes. Raises CommandError.
 
     Each attempt has its own FENCE, because an error in a later one does not show that an earlier one had no effect.
-    The result lacks the reply to FENCE.
+    `requests` end with a RESTORE for each key. The result lacks the reply to FENCE.
     """
     fence = b"" if options.copy else fencing.request(server, keys[0])
     if not fence:
-        return options.send(server, preamble + restores)
+        return options.send(server, requests)
+    preamble, restores = requests[: -len(keys)], requests[-len(keys) :]
     result = options.send(server, [*preamble, fence, *restores])
     assert server.cluster is not None
     state = server.cluster.state
