@@ -24,7 +24,7 @@ def stopped_cluster(simulate):
 
 def replace_shard_ids(node, field):
     ((path, data),) = [each for each in node.storage.files().items() if each[0].endswith("nodes.conf")]
-    node.storage.put(path, SHARD_ID.sub(field, data))
+    node.storage.put(path, re.sub(rb"checksum \w+ ", b"", SHARD_ID.sub(field, data)))
 
 
 def survives_a_kill(system):

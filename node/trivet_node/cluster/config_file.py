@@ -1,13 +1,18 @@
 """nodes.conf: the saved state of the cluster, in Redis' format.
 
-The file has a line for each node, as in CLUSTER NODES, and then `vars currentEpoch N lastVoteEpoch N`. The hostname
-and, as in Redis 7.2, auxiliary fields follow the address: `,hostname,shard-id=...`. Metadata are auxiliary fields too.
+The file has a line for each node, as in CLUSTER NODES, and then `vars checksum X currentEpoch N lastVoteEpoch N`. The
+hostname and, as in Redis 7.2, auxiliary fields follow the address: `,hostname,shard-id=...`. Metadata are auxiliary
+fields too.
+
+The checksum covers all but addresses, hostnames and metadata, which tools may change and heartbeats correct. It is the
+first variable, so that a cut cannot remove it and leave a valid file. Redis and releases before 0.12 write none.
 
 Release 0.2 has appended each save to the earlier ones. In such a file the last complete lines count: a crash of
 the machine can cut the end off. An invalid file is an error that names the line. To repair it by a guess could make
 this node serve slots of others.
 """
 
+import zlib
 from random import Random
 from typing import Final
 
@@ -38,7 +43,9 @@ _REPLACED: Final = "replaced"
 # Marks a node to which this one owes an introduction (introductions.py).
 _UNMET: Final = "unmet"
 _PROVEN: Final = "proven"
+_CHECKED_FIELDS: Final[tuple[str, ...]] = tuple(f"{name}=" for name in (_SHARD_ID, _REPLACED, _UNMET, _PROVEN))
 # Variables that only Trivet has. Each is left out if it is empty.
+_CHECKSUM: Final = "checksum"
 _LOST_SLOTS: Final = "lostSlots"
 _LEDGER: Final = "slotLedger"
 _FIELDS_BEFORE_SLOTS: Final = 8
@@ -51,12 +58,22 @@ class ConfigFileError(ValueError):
 def encode_config(state: ClusterState) -> str:
     """Return the contents of nodes.conf."""
     lines = [_encode_node(state, node) for node in state.nodes.values() if not node.is_handshaking()]
-    variables = f"vars currentEpoch {state.current_epoch} lastVoteEpoch {state.last_vote_epoch}"
+    variables = f"currentEpoch {state.current_epoch} lastVoteEpoch {state.last_vote_epoch}"
     if state.table.ledger:
         variables += f" {_LEDGER} {state.table.ledger}"
     lost = state.table.lost & ~state.myself.slots
-    lines.append(f"{variables} {_LOST_SLOTS} {format_slots(lost)}" if lost else variables)
-    return "".join([f"{line}\n" for line in lines])
+    if lost:
+        variables += f" {_LOST_SLOTS} {format_slots(lost)}"
+    checksum = _checksum([line.split() for line in lines], variables.split())
+    return "".join([f"{line}\n" for line in [*lines, f"vars {_CHECKSUM} {checksum} {variables}"]])
+
+
+def _checksum(node_lines: list[list[str]], variables: list[str]) -> str:
+    """The arguments are the words of each node's line, and those after the checksum."""
+    words = list(variables)
+    for line in node_lines:
+        words += [line[0], *[field for field in line[1].split(",") if field.startswith(_CHECKED_FIELDS)], *line[2:]]
+    return f"{zlib.crc32(' '.join(words).encode()):08x}"
 
 
 def _encode_node(state: ClusterState, node: ClusterNode) -> str:
@@ -84,6 +101,7 @@ def decode_config(text: str, options: ClusterOptions, random: Random) -> Cluster
     """Return the state saved in nodes.conf. Raises ConfigFileError."""
     nodes: list[tuple[ClusterNode, int]] = []
     marks: list[tuple[int, bool, str]] = []
+    node_lines: list[list[str]] = []
     saved: ClusterState | None = None
     lines = text.splitlines(keepends=True)
     if not text.endswith("\n") and any(line.startswith("vars ") for line in lines[:-1]):
@@ -95,19 +113,24 @@ def decode_config(text: str, options: ClusterOptions, random: Random) -> Cluster
         try:
             if words[0] == "vars":
                 variables = _decode_variables(words)
+                if _CHECKSUM in variables and variables[_CHECKSUM] != _checksum(node_lines, words[3:]):
+                    raise ValueError("the checksum does not match the nodes, epochs and slots")
                 saved = _assemble(nodes, marks, _decode_epochs(variables), options, random)
                 saved.table.lost = parse_slots(variables.get(_LOST_SLOTS, ""))
                 saved.table.ledger = variables.get(_LEDGER, "")
                 slot_ledger.restore(saved)
-                nodes, marks = [], []
+                nodes, marks, node_lines = [], [], []
             else:
                 nodes.append(_decode_node(words))
+                node_lines.append(words)
                 marks += [parse_mark(word) for word in words[_FIELDS_BEFORE_SLOTS:] if word.startswith("[")]
         except ConfigFileError:
             raise
         except ValueError as error:
             raise ConfigFileError(f"line {number}: {error}") from error
-    return _assemble(nodes, marks, (0, 0), options, random) if saved is None else saved
+    if saved is None:
+        raise ConfigFileError("the last line, which begins with 'vars', is missing")
+    return saved
 
 
 def _open_slots(state: ClusterState, marks: list[tuple[int, bool, str]]) -> None:
@@ -159,14 +182,17 @@ def _decode_variables(words: list[str]) -> dict[str, str]:
     if len(words) % 2 == 0:
         raise ValueError(f"variable {words[-1]!r} has no value")
     values = dict(zip(words[1::2], words[2::2], strict=True))
-    unknown = [name for name in values if name not in ("currentEpoch", "lastVoteEpoch", _LOST_SLOTS, _LEDGER)]
+    known = (_CHECKSUM, "currentEpoch", "lastVoteEpoch", _LOST_SLOTS, _LEDGER)
+    unknown = [name for name in values if name not in known]
     if unknown:
         raise ValueError(f"unknown variable {unknown[0]!r}")
+    if "currentEpoch" not in values:
+        raise ValueError("variable 'currentEpoch' is missing")
     return values
 
 
 def _decode_epochs(variables: dict[str, str]) -> tuple[int, int]:
-    return _natural(variables.get("currentEpoch", "0")), _natural(variables.get("lastVoteEpoch", "0"))
+    return _natural(variables["currentEpoch"]), _natural(variables.get("lastVoteEpoch", "0"))
 
 
 def _decode_node(words: list[str]) -> tuple[ClusterNode, int]:

@@ -197,7 +197,11 @@ class Node:
         except ListenError as error:
             log.warning(f"Cannot open the cluster bus on {error}. Choose another port or cluster-port.")
         except ConfigFileError as error:
-            log.warning(f"The cluster's file is damaged, and was not changed: {error}. Repair it, or restore a copy.")
+            log.warning(
+                f"The cluster's file is damaged, and was not changed: {error}. If another node of this shard has the "
+                "data, move this node's directory away, and add it to the cluster again. Otherwise correct the file "
+                "from CLUSTER NODES of another node, and remove its checksum."
+            )
         except FileInUse:
             log.warning(
                 f"Another running node has locked {self.config.cluster_config_file}. "

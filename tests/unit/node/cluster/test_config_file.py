@@ -1,6 +1,7 @@
 """nodes.conf: it is written and read as by Redis, and invalid files are refused."""
 
 import random
+import re
 
 import pytest
 
@@ -69,15 +70,39 @@ def test_there_and_back() -> None:
         (MY_LINE.replace("0-100", "0-16384"), "line 1: '0-16384' is not a range of slots"),
         (MY_LINE.replace("myself,master", "myself,slave"), "line 1: a slave owns slots"),
         (MY_LINE.replace("127.0.0.1:7001@17001", "nowhere"), "line 1: 'nowhere"),
-        (MY_LINE.replace("myself,", ""), "0 nodes are marked as myself"),
-        (f"{MY_LINE}\n{MY_LINE}", "2 nodes are marked as myself"),
-        (f"{MY_LINE}\n{MY_LINE.replace('myself,', '').replace(ME, OTHER)}", "slots 0-100 have two owners"),
+        (MY_LINE.replace("myself,", "") + f"\n{VARS}", "0 nodes are marked as myself"),
+        (f"{MY_LINE}\n{MY_LINE}\n{VARS}", "2 nodes are marked as myself"),
+        (f"{MY_LINE}\n{MY_LINE.replace('myself,', '').replace(ME, OTHER)}\n{VARS}", "slots 0-100 have two owners"),
+        (MY_LINE, "the last line, which begins with 'vars', is missing"),
+        (f"{MY_LINE}\nvars", "line 2: variable 'currentEpoch' is missing"),
         (VARS, "0 nodes are marked as myself"),
     ],
 )
 def test_invalid_files_are_refused(text: str, complaint: str) -> None:
     with pytest.raises(ConfigFileError, match=complaint.replace("(", r"\(")):
         decode(text)
+
+
+def saved_text() -> str:
+    other = f"{OTHER} 127.0.0.1:7002@17002,,shard-id={OTHER},replaced=1,proven=1 master - 0 0 2 connected 200-300"
+    ledger = f"{SHARD}/0-100/{OTHER}=7///"
+    return encode_config(decode(f"{MY_LINE} [7->-{OTHER}]\n{other}\n{VARS} slotLedger {ledger} lostSlots 200\n"))
+
+
+def test_no_changed_or_missing_character_alters_more_than_an_address() -> None:
+    text = saved_text()
+    addresses = [range(*found.span()) for found in re.finditer(r"127\S*?,,", text)]
+    for place in (each for each in range(len(text) - 1) if not any(each in span for span in addresses)):
+        for damaged in (text[:place] + chr(ord(text[place]) ^ 2) + text[place + 1 :], text[:place]):
+            with pytest.raises(ConfigFileError):
+                decode(damaged)
+
+
+def test_addresses_may_be_edited_and_all_else_without_the_checksum() -> None:
+    moved = decode(saved_text().replace("127.0.0.1:7002@17002,", "10.0.0.2:1@2,name,plain-port=3") + "\n\n")
+    assert (moved.nodes[OTHER].host, moved.nodes[OTHER].metadata) == ("10.0.0.2", {"plain-port": "3"})
+    edited = re.sub(r"checksum \w+ ", "", saved_text()).replace("lastVoteEpoch 4", "lastVoteEpoch 5")
+    assert decode(edited).last_vote_epoch == 5
 
 
 def test_the_last_complete_save_counts() -> None:

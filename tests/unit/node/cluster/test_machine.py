@@ -277,7 +277,7 @@ def test_a_hard_reset_leaves_the_cluster_under_a_new_name() -> None:
     assert state.myself.id != before
     assert state.myself.is_primary()
     assert replica.followed == ""
-    assert f"vars currentEpoch {state.current_epoch}" in replica.disk
+    assert f" currentEpoch {state.current_epoch}" in replica.disk
 
 
 def test_an_idle_cluster_says_little() -> None:
