@@ -67,10 +67,14 @@ class ServerEffect(Effect):
 
 @final
 class SaveConfig(Effect):
-    """Write nodes.conf. If `durably`, the file must be on disk before the next effect is performed."""
+    """Write nodes.conf. If `durably`, the save is complete only when the file is on disk.
 
-    def __init__(self, durably: bool) -> None:
+    If `holds_messages`, each later Send must wait until the save is complete.
+    """
+
+    def __init__(self, durably: bool, holds_messages: bool) -> None:
         self.durably: bool = durably
+        self.holds_messages: bool = holds_messages
 
 
 @final
@@ -173,7 +177,7 @@ class DeleteSlotKeys(ServerEffect):
 
 @final
 class Reach(Effect):
-    """Report a named step of a protocol (trivet_wire/host/steps.py). The state is saved by then."""
+    """Report a named step of a protocol (trivet_wire/host/steps.py). The save of the state has begun by then."""
 
     def __init__(self, step: str) -> None:
         self.step: str = step

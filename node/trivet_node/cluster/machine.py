@@ -162,8 +162,9 @@ class ClusterMachine:
         if state.todo & SAVE_SOON != 0 and self._save_at_ms == NEVER:
             may_wait = state.is_large() and not state.follows_record
             self._save_at_ms = state.now_ms + (_SAVE_DELAY_MS_PER_NODE * len(state.nodes) if may_wait else 0)
-        if state.todo & (SAVE | SAVE_DURABLY) != 0 or (self.has_unsaved_changes() and state.now_ms >= self._save_at_ms):
-            effects.insert(0, SaveConfig(state.todo & SAVE_DURABLY != 0))
+        is_urgent = state.todo & (SAVE | SAVE_DURABLY) != 0
+        if is_urgent or (self.has_unsaved_changes() and state.now_ms >= self._save_at_ms):
+            effects.insert(0, SaveConfig(state.todo & SAVE_DURABLY != 0, is_urgent))
             state.todo &= ~(SAVE | SAVE_DURABLY | SAVE_SOON)
             self._save_at_ms = NEVER
         return effects

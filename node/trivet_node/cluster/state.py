@@ -175,6 +175,8 @@ class ClusterState:
         self.served_slots: bytes = bytes(SLOT_COUNT)
         # The state was read from nodes.conf, so it may be out of date.
         self.restored: bool = False
+        # nodes.conf still lacks a change on which output to clients may depend. The shell updates it.
+        self.is_saving: bool = False
         # The replication ID of the data that this node has loaded, if the replication offset came with the data. Then a
         # replica can have newer data, until this node has served a write.
         self.loaded_history_id: str = ""
@@ -324,9 +326,11 @@ class ClusterState:
         return self.data_shard_id not in ("", self.myself.shard_id)
 
     def must_hold_writes(self) -> bool:
-        """Return whether writes must wait: this node's claim on its slots is unconfirmed, or a replica takes over."""
+        """Return whether writes must wait: this node's claim is unconfirmed or unsaved, or a replica takes over."""
         is_in_doubt = self.unconfirmed_since_ms != NEVER or self.unheard_since_ms != NEVER
-        return self.manual_failover.replica_id != "" or (self.healthy and is_in_doubt)
+        # With a record, the writes run, and their replies wait.
+        is_unsaved = self.is_saving and not self.follows_record and self.myself.is_voter()
+        return self.manual_failover.replica_id != "" or (self.healthy and is_in_doubt) or is_unsaved
 
     def must_keep_replicas(self) -> bool:
         """Return whether replicas must keep their data: one of them may have replaced this primary, or should."""

@@ -49,7 +49,7 @@ from trivet_node.cluster.options import IN_SYNC, NO_FILES, ClusterOptions
 from trivet_node.cluster.sending import announce
 from trivet_node.cluster.slot_export import GRANTED
 from trivet_node.cluster.slots import ALL_SLOTS, slot_flags, slot_ranges, slots_in
-from trivet_node.cluster.state import ANNOUNCE, SAVE, SAVE_DURABLY, ClusterState, new_state
+from trivet_node.cluster.state import ANNOUNCE, SAVE_DURABLY, ClusterState, new_state
 from trivet_node.config.settings import Config
 from trivet_node.keyspace.databases import flush_all
 from trivet_node.keyspace.slot_migration import break_watches, drop_slots
@@ -89,7 +89,8 @@ def join(server: Server, config_text: str, lacks_address: Callable[[str], bool] 
         # A new container has another address. The next message shows which one other nodes connect to.
         state.myself.host = ""
     apply_options(state, options)
-    state.todo |= SAVE
+    # The last process may have ended before the fsync of an epoch that this one announces.
+    state.todo |= SAVE_DURABLY
     server.cluster = ClusterMachine(state)
     server.changes.report()
     metrics.apply_settings(server)
@@ -100,8 +101,6 @@ def _first_state(options: ClusterOptions, random: Random, config_text: str) -> C
         return decode_config(config_text, options, random)
     state = new_state(options, random, new_id(random), new_id(random))
     state.log("notice", f"No cluster configuration found, I'm {state.myself.id}")
-    # The other nodes must know this node again after a power failure.
-    state.todo |= SAVE_DURABLY
     return state
 
 
@@ -170,7 +169,7 @@ def apply_settings(server: Server) -> None:
         apply_options(server.cluster.state, _present_options(server))
         # Deferred effects must wait for the end of the transaction. The next step of the machine saves the options.
         if server.call_depth <= 1 or not server.deferred_effects:
-            commit(server)
+            commit(server, waits=False)
 
 
 def handle_event(server: Server, event: Event, now_ms: int, *, is_busy: bool = False) -> None:
@@ -353,13 +352,18 @@ def carry_out_deferred(server: Server) -> None:
         _apply(server, server.deferred_effects.pop(0))
 
 
-def commit(server: Server) -> None:
-    """Carry out the effects of a change that a command made to the machine's state."""
+def commit(server: Server, *, waits: bool = True) -> None:
+    """Carry out the effects of a change that a command made to the machine's state.
+
+    With `waits`, return only when nodes.conf has the change, so that the caller may tell clients and replicas of it.
+    """
     machine = server.cluster
     if machine is not None:
         carry_out_deferred(server)
         machine.process_changes()
         _carry_out(server, machine.take_effects(), False)
+        if waits and machine.state.is_saving:
+            server.drivers.cluster_bus.wait_for_save()
         _apply_state(server, machine.state)
         server.drivers.cluster_bus.perform(ResetTimer())
 

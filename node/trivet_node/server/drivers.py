@@ -399,6 +399,13 @@ class ClusterBusControl:
         """Carry out an effect of the cluster machine on files or links (cluster/effects.py)."""
         raise NotImplementedError
 
+    def wait_for_save(self) -> None:
+        """Return when ClusterState.is_saving has ended. The node answers its peers meanwhile, as in a long command."""
+        raise NotImplementedError
+
+    def finish_saves(self) -> None:
+        """Block until nodes.conf has all that was saved."""
+
     def serve_while_busy(self) -> None:
         """Answer the other nodes while a command still runs. Effects on data, roles and clients wait for its end."""
         raise NotImplementedError

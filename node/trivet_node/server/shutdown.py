@@ -165,7 +165,8 @@ def _finish(server: Server) -> bool:
         return False
     state_file.save(server, is_final=True)
     if server.cluster is not None and server.cluster.has_unsaved_changes():
-        server.drivers.cluster_bus.perform(SaveConfig(False))
+        server.drivers.cluster_bus.perform(SaveConfig(False, False))
+    server.drivers.cluster_bus.finish_saves()
     server.shutdown.state = FINISHED
     # Other requests of the same burst must not run any more.
     pause.pause(server, BY_SHUTDOWN, EVERYTHING, NO_END_MS)

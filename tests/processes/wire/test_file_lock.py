@@ -56,16 +56,20 @@ def test_the_lock_survives_replacements_and_uses_no_more_descriptors(lock: FileL
     assert len(os.listdir("/proc/self/fd")) <= len(descriptors)
 
 
-def test_updated_lines_replace_the_old_ones(lock: FileLock) -> None:
-    lock.replace([b"three\n"])
-    lock.update_lines(b"one\n")
-    assert lock.path.read_bytes() == b"one\n\n\n"
-    for text in (b"seventeen\n", b"many\n" * 1000, b"few\n"):
-        lock.update_lines(text)
-        assert lock.path.read_bytes() == text
+def test_lines_overwrite_only_a_whole_block(lock: FileLock) -> None:
+    assert not lock.overwrite_lines(b"")
+    lock.replace_lines(b"three\n")
+    for text in (b"one\n", b"seventeen\n", b"few\n" * 1024):
+        assert lock.overwrite_lines(text)
+        assert lock.path.read_bytes() == text.ljust(4096, b"\n")
+    assert not lock.overwrite_lines(b"many\n" * 1000)
+    lock.replace_lines(b"many\n" * 1000)
+    assert not lock.overwrite_lines(b"few\n")
+    lock.replace_lines(b"few\n")
     lock.path.unlink()
-    lock.update_lines(b"new\n")
-    assert lock.path.read_bytes() == b"new\n"
+    assert not lock.overwrite_lines(b"new\n")
+    lock.replace_lines(b"new\n")
+    assert lock.path.read_bytes().split() == [b"new"]
     assert is_locked(lock.path)
 
 

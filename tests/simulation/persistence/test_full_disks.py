@@ -169,12 +169,15 @@ def test_a_replica_with_a_full_disk_of_its_own_is_removed(simulate):
 
 
 @pytest.mark.long
-def test_a_node_of_a_cluster_saves_its_file_on_a_full_disk(simulate):
+@pytest.mark.parametrize("fills_block", [True, False], ids=["own file", "file of an earlier release"])
+def test_a_node_of_a_cluster_saves_its_file_on_a_full_disk(simulate, fills_block):
     system = simulate(Deployment(3, sentinels=0, mode="async", appendfsync="always"))
     primary = system.nodes[0]
     demand(system, primary, "SET", "b", 1)
-    # A real file has the rest of its block.
-    primary.storage.find(HOME / "nodes.conf").data += b"\n" * 100
+    if not fills_block:
+        # A real file can grow within its block.
+        file = primary.storage.find(HOME / "nodes.conf")
+        file.data[:] = file.data.rstrip() + b"\n" * 100
     fill([primary])
     demand(system, primary, "CLUSTER", "DELSLOTS", 0)
     demand(system, primary, "CLUSTER", "SAVECONFIG")

@@ -36,12 +36,13 @@ def final_value(system, *gone):
     return system.call(owner, "GET", KEY)
 
 
-@pytest.mark.parametrize("fsync_ms", [1000, 1600, 2500])
-def test_the_keys_survive_if_the_target_is_replaced_while_it_saves_its_claim(simulate, fsync_ms):
+@pytest.mark.parametrize("stall_ms", [2000, 3200, 5000])
+def test_the_keys_survive_if_the_target_is_replaced_while_it_saves_its_claim(simulate, stall_ms):
     """The source follows the late claim and deletes its keys, so the successor must still have its staged ones."""
     system = simulate(Deployment(shards=2, mode="async"))
     (source, _), (target, successor) = system.shards
-    move_atomically(system, source, target, ABOUT_TO_CLAIM, lambda: setattr(target.storage, "sync_ms", fsync_ms))
+    move_atomically(system, source, target, ABOUT_TO_CLAIM, target.pause)
+    system.world.after(stall_ms, target.resume)
     system.expect(lambda: successor.is_primary, "the failover")
     system.world.run(8000)
     assert final_value(system) == b"moved"

@@ -65,26 +65,29 @@ class FileLock:
                 unused, self._file = (self._file, file) if disk.is_same(file, self.path) else (file, self._file)
                 unused.close()
 
-    def update_lines(self, text: bytes) -> None:
-        """Replace the contents of a text file in which empty lines mean nothing. Raises OSError.
+    def overwrite_lines(self, text: bytes) -> bool:
+        """Write a text of one block over that of replace_lines(). Return False if that is impossible. Raises OSError.
 
-        A crash of the machine can bring back earlier contents. If one write to one block is enough, this is much faster
-        than replace(): the file keeps its size, and ends with empty lines. If the power fails, a disk that writes less
+        A crash of the machine can bring back earlier contents until sync(). If the power fails, a disk that writes less
         than a block at once can mix both contents.
         """
-        size = self._disk.size(self._file)
-        is_overwritable = len(text) <= size <= _BLOCK_BYTES and self._disk.is_same(self._file, self.path)
+        if not (len(text) <= self._disk.size(self._file) == _BLOCK_BYTES and self._disk.is_same(self._file, self.path)):
+            return False
         self._file.seek(0)
-        if not is_overwritable or self._file.write(text.ljust(size, b"\n")) != size:
-            self.replace_lines(text)
+        return self._file.write(text.ljust(_BLOCK_BYTES, b"\n")) == _BLOCK_BYTES
+
+    def sync(self) -> None:
+        """Return when the text of overwrite_lines() is on the disk. Raises OSError."""
+        self._disk.sync(self._file, only_data=True)
 
     def replace_lines(self, text: bytes) -> None:
         """Do what replace() does for a text file in which empty lines mean nothing. Raises OSError.
 
-        A full disk has no block for a new file. Then a text of one block overwrites the old one: see update_lines().
+        Empty lines fill the first block, so that a longer text can overwrite it without changing the file's size.
+        A full disk has no block for a new file. Then a text of one block overwrites the old one.
         """
         try:
-            self.replace([text])
+            self.replace([text.ljust(_BLOCK_BYTES, b"\n")])
         except OSError as error:
             size = max(len(text), self._disk.size(self._file))
             if error.errno not in (errno.ENOSPC, errno.EDQUOT) or size > _BLOCK_BYTES:

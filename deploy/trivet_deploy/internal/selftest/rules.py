@@ -86,7 +86,8 @@ class _Rules:
             self._fail(f"two {kind}: {what} has {first} and {choice} in epoch {epoch}")
 
     def _check_node(self, node: SimulatedNode) -> None:
-        if not node.is_ready:
+        # Nobody has heard of a vote or an epoch that is not saved yet, and a power failure may undo it.
+        if not node.is_ready or node.state.is_saving:
             return
         timeline, myself = self._world.timeline, node.state.myself
         host, searched = self._searched.get(node, (None, len(timeline)))

@@ -7,24 +7,25 @@ from trivet_node.server.state import Server
 
 
 def update(server: Server) -> bool:
-    """Save a new ledger if the slots of this primary have changed. Return False if that is not possible now."""
+    """Save a new ledger if the slots of this primary have changed. Return whether nodes.conf has all changes."""
     machine = server.cluster
-    if machine is None or machine.state.table.version == machine.state.table.ledger_version:
+    if machine is None:
         return True
     state = machine.state
-    if not state.myself.is_primary() or server.role.is_replica or missing_agreements(state):
-        return True
+    is_outdated = state.table.version != state.table.ledger_version
+    if not is_outdated or not state.myself.is_primary() or server.role.is_replica or missing_agreements(state):
+        return not state.is_saving
     text = present_text(state)
     if text != state.table.ledger:
         if not save(server, text):
             return False
         server.held_replies.acknowledgements.end_leases()
     state.table.ledger_version = state.table.version
-    return True
+    return not state.is_saving
 
 
 def save(server: Server, text: str) -> bool:
-    """Return whether the ledger `text` is on disk. An empty text changes nothing."""
+    """Begin to save the ledger `text`, unless it is empty or known. Return False if that is not possible now."""
     machine = server.cluster
     if machine is None or text in ("", machine.state.table.ledger):
         return True
@@ -34,16 +35,14 @@ def save(server: Server, text: str) -> bool:
         return False
     if not aof.flush_and_sync(server):
         return False
-    table = machine.state.table
-    saved = table.ledger
     replace(machine.state, text)
-    try:
-        server.drivers.cluster_bus.perform(SaveConfig(True))
-    except SystemExit:
-        # The file cannot be written. The node sends its last output as it ends, which must not count on this ledger.
-        table.ledger = saved
-        raise
+    server.drivers.cluster_bus.perform(SaveConfig(True, False))
     return True
+
+
+def is_on_disk(server: Server) -> bool:
+    """Return whether the last save() has ended. Only then may a member grant a lease, which confirms the ledger."""
+    return server.cluster is None or not server.cluster.state.is_saving
 
 
 def is_replicated(server: Server) -> bool:

@@ -57,7 +57,8 @@ def grant_while_busy(server: Server, link: PrimaryLinkState, data: bytes, verdic
     # With the time -1, the primary gives its leases up. Another one would only delay this node's takeover.
     if not requests or requests[-1][2] == b"-1" or server.replication.divergence:
         return b""
-    if server.cluster is not None and ledger_of(requests[-1]) not in ("", server.cluster.state.table.ledger):
+    state = None if server.cluster is None else server.cluster.state
+    if state is not None and (state.is_saving or ledger_of(requests[-1]) not in ("", state.table.ledger)):
         return b""
     answer = [b"REPLCONF", b"ACK", b"%d" % max(0, link.stored_offset), verdict, server.local_member.name.encode()]
     return encode_command(answer + grant(server, requests[-1]))

@@ -288,7 +288,7 @@ def _give_up(server: Server) -> None:
 
 def _acknowledge(server: Server, link: PrimaryLinkState) -> None:
     """Tell the primary how far the file has come. The answer to a lease request does not wait for the disk."""
-    client, lease_request = link.client, link.lease_request
+    client, lease_request = link.client, link.lease_request if slot_ledger.is_on_disk(server) else None
     offset = server.aof.stored_offset(server.replication.history.offset)
     if client is None or offset < 0 or server.replication.divergence:
         return
@@ -296,10 +296,10 @@ def _acknowledge(server: Server, link: PrimaryLinkState) -> None:
     if lease_request is None and (has_failed or offset <= link.stored_offset):
         return
     link.stored_offset = max(link.stored_offset, offset)
-    link.lease_request = None
     verdict = b"FAILED" if has_failed else b"MEMBER"
     request = [b"REPLCONF", b"ACK", b"%d" % link.stored_offset, verdict, server.local_member.name.encode()]
     if lease_request is not None:
         request += leases.grant(server, lease_request)
+        link.lease_request = None
     client.reply.raw(encode_command(request))
     server.mark_pending(client)

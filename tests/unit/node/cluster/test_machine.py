@@ -1,5 +1,7 @@
 """The cluster machines of a few nodes together: joining, failing, taking over, coming back."""
 
+import re
+
 import pytest
 
 from tests.support.cluster_machines import NODE_TIMEOUT_MS, MachineCluster, cluster_options
@@ -261,7 +263,7 @@ def test_another_node_at_a_known_address_is_not_taken_for_the_old_one() -> None:
     old_id = two.state.myself.id
     two.command(lambda state: administration.delete_slots(state, [state.myself.slots]))
     two.crash()
-    two.disk = two.disk.replace(old_id, "e" * 40)
+    two.disk = re.sub(r"checksum \w+ ", "", two.disk.replace(old_id, "e" * 40))
     two.restart()
     cluster.run(3 * NODE_TIMEOUT_MS)
     assert one.state.nodes[old_id].flags & NO_ADDRESS

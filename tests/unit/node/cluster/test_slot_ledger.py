@@ -10,7 +10,6 @@ from trivet_node.cluster.config_file import decode_config, encode_config
 from trivet_node.cluster.epochs import EpochCause, take_epoch
 from trivet_node.cluster.slots import ALL_SLOTS, range_of_slots
 from trivet_node.server import cluster, output
-from trivet_node.server.drivers import ClusterBusControl
 from trivet_node.server.slot_migration import exports
 from trivet_node.server.synchronous import output_commit
 
@@ -94,19 +93,6 @@ def test_a_restart_drops_a_claim_that_the_ledger_lacks(bus):
     state = bus.nodes[1].state
     state.table.assign(MOVED, state.myself)
     assert decode_config(encode_config(state), state.options, random.Random(1)).myself.slots == ALL_SLOTS & ~FIRST
-
-
-def test_no_output_follows_a_ledger_that_cannot_be_saved(bus):
-    class FullDisk(ClusterBusControl):
-        def perform(self, effect):
-            raise SystemExit(1)
-
-    node = bus.nodes[1]
-    node.state.table.assign(MOVED, node.state.myself)
-    node.host.cluster_bus = FullDisk()
-    for _ in range(2):
-        with pytest.raises(SystemExit):
-            output.prepare(node.server)
 
 
 def test_messages_for_other_nodes_wait_for_the_members(bus):

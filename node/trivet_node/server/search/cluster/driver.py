@@ -122,7 +122,7 @@ def _update_digest(server: Server, state: ClusterState, coordinator: Coordinator
         state.search.digest = digest
         if announces and digest and state.myself.is_primary():
             state.todo |= ANNOUNCE_SOON
-            cluster.commit(server)
+            cluster.commit(server, waits=False)
 
 
 def _start_pull(server: Server, state: ClusterState, coordinator: Coordinator) -> None:
