@@ -8,9 +8,10 @@ import pytest
 from tests.simulation.failover.copies import ALONE, KEYS, VOTING, WATCHED, each, fill, reported_wait, sizes
 from tests.simulation.operating import KEY, demand, promoted_at
 from trivet_deploy.internal.selftest.seeds.idle_shard import ABSENCES, check_idle_shard
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.machine import BrokenRule
 from trivet_deploy.servers.simulated_host.network import Pipe
-from trivet_wire.pushes import WRITE_PREFIX
+from trivet_wire.pushes import HELLO_CHANNEL, WRITE_PREFIX
 
 pytestmark = pytest.mark.long
 
@@ -240,3 +241,17 @@ def test_no_write_waits_for_sentinels(simulate, shape):
     for sentinel in system.sentinels[:2]:
         sentinel.kill()
     assert system.call(primary, "SET", KEY, 1, limit_ms=50) == b"OK"
+
+
+def test_a_witness_that_subscribes_after_its_info_hears_of_the_next_write(simulate):
+    system = simulate(Deployment(sentinels=0, mode="async"))
+    primary = system.nodes[0]
+    assert "last_write_offset" in system.info(primary, "replication")
+
+    async def listen():
+        async with system.operator.connection(primary) as connection:
+            await connection.call("SUBSCRIBE", HELLO_CHANNEL)
+            await system.operator.call(primary, "SET", "key", "new")
+            return await connection.receive()
+
+    assert system.operator.complete(listen())[2].startswith(WRITE_PREFIX)

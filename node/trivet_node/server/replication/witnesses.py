@@ -33,8 +33,8 @@ def info_fields(server: Server) -> list[tuple[str, str]]:
     if not _counts_writes(server):
         is_vouched_for = server.cluster is not None and server.cluster.state.standing.has_last_write
         return [("has_last_write", "1")] if is_vouched_for else []
-    if HELLO_CHANNEL.encode() in server.pubsub.channels.subscribers:
-        _state_last_write(server)
+    # Also without a subscriber, because a sentinel's SUBSCRIBE can arrive after its first INFO.
+    _state_last_write(server)
     return [("last_write_offset", str(replication.history.last_write))]
 
 
