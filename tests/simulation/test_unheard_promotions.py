@@ -178,9 +178,12 @@ def test_a_primary_keeps_its_announced_epoch_although_another_one_announces_a_gr
     for replica, node in ((away, primary), (other_away, other)):
         replica.kill()
         node.pause()
+    # So the other one announces its epoch after it has heard this one's, and before a majority has answered.
+    for voter, _ in system.shards[2:]:
+        system.world.network.delay(voter.address, 20)
     system.world.run(600)
     primary.resume()
-    system.world.run(1)
+    system.world.run(10)
     other.resume()
     run_until_renewed_unheard(system, primary)
     assert primary.state.renewal_epoch < primary.state.current_epoch

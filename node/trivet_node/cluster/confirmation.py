@@ -171,7 +171,9 @@ def _copies(state: ClusterState) -> list[ClusterNode]:
 
 def awaits_other_replica(state: ClusterState, replica: ClusterNode) -> bool:
     """Return whether a replica other than this one may have taken over, and is not outdated yet."""
-    if state.renews_claim and _lets_another_claim(state) and state.manual_failover.replica_id != replica.id:
+    # The renewal of a confirmed claim comes with the next tick at the earliest, and a request can arrive before that.
+    is_renewal_due = state.renews_claim and (_lets_another_claim(state) or state.unconfirmed_since_ms == NEVER)
+    if is_renewal_due and state.manual_failover.replica_id != replica.id:
         return True
     return state.unconfirmed_since_ms != NEVER and any(other is not replica for other in _silent_replicas(state))
 
