@@ -91,6 +91,7 @@ class System:
         self.excuses = Excuses()
         # When an operator has last told each node to take over without waiting for its primary.
         self.forced_ms: dict[SimulatedServer, float] = {}
+        self.request_watchers: list[Callable[[SimulatedServer, Sequence[Argument]], object]] = []
         self.world = World(seed)
         self.shards: list[list[SimulatedNode]] = [[] for _ in range(shape.shards or 1)]
         for index, shard in enumerate(self.shards):
@@ -164,6 +165,8 @@ class System:
 
     def note_request(self, server: SimulatedServer, request: Sequence[Argument]) -> None:
         """Note that an operator sends a request."""
+        for watcher in self.request_watchers:
+            watcher(server, request)
         if tuple(request) in (("CLUSTER", "FAILOVER", "FORCE"), ("CLUSTER", "FAILOVER", "TAKEOVER")):
             self.forced_ms[server] = self.world.now_ms
         elif isinstance(server, SimulatedSentinel) and tuple(request[:2]) == ("SENTINEL", "FAILOVER"):

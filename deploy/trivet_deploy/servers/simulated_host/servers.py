@@ -81,7 +81,7 @@ class SimulatedNode(SimulatedServer):
         super().__init__(world, name, address)
         self.settings = dict(settings)
         self.script_ms = 0.0
-        self._change_ms = 0.0
+        self.change_ms = 0.0
         # The number of changes whose time has passed.
         self._paid_changes = 0
         # Of the running process, or of the last one.
@@ -161,7 +161,7 @@ class SimulatedNode(SimulatedServer):
 
         The time passes when the node next looks at its clock. A node that does not look for long is silent for long.
         """
-        self._change_ms = change_ms
+        self.change_ms = change_ms
         self._paid_changes = self._changes() if self.has_run else 0
 
     def _changes(self) -> int:
@@ -169,9 +169,9 @@ class SimulatedNode(SimulatedServer):
 
     def working_ms(self) -> float:
         time_ms = self.script_ms if self.script_ms and self._node and self._node.server.scripts.is_running() else 0
-        if self._change_ms and self._node is not None and self._node.process.host is self.host:
+        if self.change_ms and self._node is not None and self._node.process.host is self.host:
             paid, self._paid_changes = self._paid_changes, self._changes()
-            time_ms += max(0, self._paid_changes - paid) * self._change_ms
+            time_ms += max(0, self._paid_changes - paid) * self.change_ms
         return time_ms
 
     def load_started_ms(self) -> int | None:

@@ -6,6 +6,7 @@
     day.py           the slower faults of an operator's ordinary day
     much_data.py     loads, snapshots, transfers and fsyncs that outlast the timeouts
     heavy_work.py    long commands and loads, for which no node may be suspected
+    healthy_roles.py no healthy primary is replaced, and no healthy member removed
     idle_shard.py    a replica that was absent, but lacks no write, must take over
     stored_files.py  older and damaged files
     wrong_starts.py  starts that would hide writes, and must be refused

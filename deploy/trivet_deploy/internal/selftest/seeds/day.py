@@ -182,6 +182,20 @@ def full_disk(strike: Strike) -> bool:
     return strike.handicap("has a full disk", node, fill)
 
 
+def failed_fsyncs(strike: Strike) -> bool:
+    """The volume of a whole shard fails its fsyncs, and Linux keeps those bytes only in its cache.
+
+    A later power failure shows whether a node has written them again. With `always`, none of them was acknowledged.
+    """
+    if strike.system.shape.appendfsync != "always":
+        return False
+    duration_ms = strike.random.randint(*_RESTART_MS)
+    for node in strike.system.shard_of(strike.node):
+        node.storage.sync_error, node.storage.forgets_after_error = errno.EIO, True
+        strike.lasts("fails its fsyncs", partial(faults.repair_disk, node, "sync_error"), node, duration_ms)
+    return True
+
+
 def distant_replica(strike: Strike) -> bool:
     node, round_trip_ms = _replica(strike), strike.random.choice(_ROUND_TRIPS_MS)
     if node is None:

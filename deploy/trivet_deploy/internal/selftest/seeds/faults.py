@@ -229,6 +229,7 @@ def bad_disk(strike: Strike) -> bool:
     if may_lose_writes and not strike.scene.promise.allow_damage(strike.node):
         return False
     setattr(victim.storage, name, value)
+    victim.storage.forgets_after_error = True
     return strike.lasts(f"has a disk with {name} {value}", partial(repair_disk, victim, name))
 
 

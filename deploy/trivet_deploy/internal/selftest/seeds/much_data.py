@@ -8,14 +8,18 @@ the last slow step has ended, and clients keep their connections for as long.
 Each function returns whether it was possible.
 """
 
+import contextlib
+import itertools
 import math
 from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from trivet_deploy.internal.selftest.load.driver import key_in
+from trivet_deploy.internal.selftest.load.driver import Load, key_in
+from trivet_deploy.internal.selftest.seeds.healthy_roles import HEALTHY_FSYNC_MS
 from trivet_deploy.internal.selftest.seeds.strike import Strike
 from trivet_deploy.servers.simulated_host.machine import JOB_S
+from trivet_wire.connection import encode_request
 from trivet_wire.units import MS_PER_S, US_PER_MS
 
 # Each span has its weight. Most timeouts lie below 16 s. Beyond are `busy-failover-timeout`, the `repl-timeout` of
@@ -30,6 +34,13 @@ STEPS_MS: Final = {
 }
 # An fsync of a fast SSD, of a network volume, and of a spinning disk.
 _ORDINARY_FSYNCS_MS: Final = (1, 2, 5, 10, 20)
+_BUSY_FSYNCS_MS: Final = (5, 50, 120, 300, 500, 800, HEALTHY_FSYNC_MS)
+_BUSY_MS: Final = (3000, 6000)
+# On a quick disk, the writers of a slot send about 4 MB/s.
+_WRITERS: Final = 8
+_PIPELINED_WRITES: Final = 8
+_PIPELINED_BYTES: Final = 16 * 1024
+_WRITER_PAUSE_MS: Final = 250
 # A slot move sends each such value in a request of its own. Together they exceed the usual replication backlog.
 _VALUE_BYTES: Final = 256 * 1024
 _VALUES: Final = 5
@@ -80,8 +91,39 @@ def ordinary_disks(strike: Strike) -> bool:
     """Each fsync of each server takes some milliseconds, so that other faults strike in the middle of one."""
     for server in strike.system.servers:
         server.storage.sync_ms = strike.random.choice(_ORDINARY_FSYNCS_MS)
-        strike.tell(f"needs {server.storage.sync_ms} ms for each fsync", server)
+        strike.system.world.note(f"{server} needs {server.storage.sync_ms} ms for each fsync", level="fault")
     return True
+
+
+def busy_disks(strike: Strike) -> bool:
+    """All disks are slow, but healthy, while clients write as much as they can. That must change no role."""
+    scene, system = strike.scene, strike.system
+    sync_ms = strike.random.choice(_BUSY_FSYNCS_MS)
+    duration_ms = strike.random.randint(*_BUSY_MS) * system.shape.time_scale
+    end_ms = system.world.now_ms + duration_ms
+    scene.end_ms = max(scene.end_ms, end_ms)
+    scene.load.patience_ms = max(scene.load.patience_ms, 4 * sync_ms)
+    for server in system.servers:
+        server.storage.sync_ms = sync_ms
+        strike.later(duration_ms, partial(setattr, server.storage, "sync_ms", 0))
+    for slot, number in itertools.product(scene.load.slots, range(_WRITERS)):
+        scene.load.machine.begin(_write_much(scene.load, slot, number, end_ms))
+    system.world.note(f"each fsync takes {sync_ms} ms under a large load, for {duration_ms} ms", level="fault")
+    return True
+
+
+async def _write_much(load: Load, slot: int, number: int, end_ms: float) -> None:
+    """Send one pipeline after the other. The ordinary load checks the guarantees meanwhile."""
+    machine = load.machine
+    pipeline = encode_request(["SET", key_in(slot, f"much:{number}"), bytes(_PIPELINED_BYTES)]) * _PIPELINED_WRITES
+    while (rest_s := (end_ms - load.world.now_ms) / MS_PER_S) > 0:
+        for node in load.primaries(slot)[:1]:
+            with contextlib.suppress(OSError), machine.process.cancel_scope(rest_s):
+                async with machine.connection(node) as connection:
+                    await connection.send(pipeline)
+                    for _ in range(_PIPELINED_WRITES):
+                        await connection.receive()
+        await machine.sleep(_WRITER_PAUSE_MS)
 
 
 def slow_fsyncs(strike: Strike) -> bool:

@@ -125,6 +125,7 @@ RECEIPTS: Final = Theme(0, ("receipts:",), _SYNC, [faults.reset_connections, act
 _OVERLAPPING: Final = (0, 8)
 _AT_ONCE: Final = (20, 700)
 _SOON: Final = (500, 2500)
+_AFTER_RESTART: Final = (2000, 4000)
 _LATER: Final = (5000, 7000)
 _ALONE: Final = Deployment(sentinels=0, mode="async")
 _THREE_ASYNC: Final = Deployment(shards=3, mode="async")
@@ -172,6 +173,9 @@ DAYS: Final = (
     Day(3, _ANY, [(_SOON, [day.empty_disk])]),
     Day(2, (*_CLUSTERS, _THREE_ASYNC, Deployment(shards=3)), [(_SOON, [day.blocked_bus_port])]),
     Day(1, (*_ANY, *[_VOTING] * 4), [(_SOON, [day.full_disk])]),
+    Day(2, _ANY, [(_SOON, [day.failed_fsyncs]), (_AFTER_RESTART, [faults.shard_power_failure])]),
+    Day(3, _ANY, [(_AT_ONCE, [much_data.busy_disks])]),
+    Day(2, _ANY, [(_AT_ONCE, [much_data.busy_disks]), (_SOON, (*_CHORES, actions.rewrite, day.outage))]),
     Day(2, _ANY, [(_SOON, [day.taken_address])], (1, 2)),
     Day(1, (*_CLUSTERS, *[_SHARDS_SYNC] * 3), [(_AT_ONCE, [day.distant_replica]), *[(_SOON, [actions.slot_move])] * 2]),
     Day(

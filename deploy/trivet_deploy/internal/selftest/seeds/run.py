@@ -17,6 +17,7 @@ from trivet_deploy.internal.selftest.excuses import Reason
 from trivet_deploy.internal.selftest.load import Load
 from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.rules import watch_rules
+from trivet_deploy.internal.selftest.seeds.healthy_roles import HealthyRoles
 from trivet_deploy.internal.selftest.seeds.heavy_work import check_heavy_work
 from trivet_deploy.internal.selftest.seeds.idle_shard import check_idle_shard
 from trivet_deploy.internal.selftest.seeds.plan import Fault, SeedPlan
@@ -89,6 +90,7 @@ class _Run:
         self._reached: Counter[str] = Counter()
         watch_rules(system)
         system.form()
+        HealthyRoles(system)
         load = Load(system, outcome.plan.workloads, has_sessions=outcome.plan.has_sessions)
         outcome.requests, outcome.resumed = load.counts, load.sessions.counts
         load.start()
