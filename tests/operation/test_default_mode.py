@@ -9,7 +9,7 @@ import pytest
 from tests.operation.site import DURABLE, LIKE_REDIS, TIMEOUT_S, Site, durability
 from tests.releases.servers import running, server_of
 from tests.releases.versions import CHECKOUT
-from tests.support.processes import HOST, wait_until
+from tests.support.processes import HOST, saved_watermark, wait_until
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.folders import config_path
 from trivet_deploy.servers.launcher.sync_files import state_paths
@@ -106,7 +106,10 @@ def test_a_layout_that_cannot_be_synchronous_starts_and_says_what_it_can_lose(si
 @pytest.mark.parametrize("options", [(), ("--set=appendfsync=everysec",)], ids=["default", "everysec"])
 def test_a_copy_of_idle_or_crashed_servers_starts(site, tmp_path, layout, options):
     site.create(layout, *options)
+    offset = site.call(primary(site), "ROLE")[1]
     site.call(primary(site), "SET", "key", "kept")
+    voters = [site.folder / each.name for each in site.plan.sentinels]
+    wait_until(lambda: min(map(saved_watermark, voters)) > offset, TIMEOUT_S, "the sentinels are idle too")
     shutil.copytree(site.folder, tmp_path / "idle" / "cluster")
     crash(site)
     # A node that is killed while it saves its state leaves the unfinished file.

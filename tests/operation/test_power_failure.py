@@ -6,8 +6,10 @@ A copy of the image of a mounted ext4 has only what has reached the disk. The re
 import contextlib
 import itertools
 import os
+import shutil
 import signal
 import subprocess
+import sys
 import threading
 
 import psutil
@@ -17,8 +19,9 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from tests.support.forked_commands import run_forked
-from tests.support.processes import HOST, free_ports, start_trivet_node, wait_until
+from tests.support.processes import HOST, free_ports, saved_watermark, start_trivet_node, wait_until
 from trivet_deploy.servers.launcher import state
+from trivet_deploy.servers.launcher.folders import config_path
 from trivet_deploy.servers.supervisor.processes import running_since
 
 pytestmark = [pytest.mark.long, pytest.mark.needs("mkfs.ext4", "mount", "umount")]
@@ -54,8 +57,10 @@ def kill_servers(folder):
     return len(servers)
 
 
-def up(folder, port):
-    done = run_forked("up", "--detach", "--dir", folder, "--port", str(port), "--sentinel-port", str(port + 6))
+def up(folder, port, *options):
+    done = run_forked(
+        "up", "--detach", "--dir", folder, "--port", str(port), "--sentinel-port", str(port + 6), *options
+    )
     assert done.returncode == 0, done.stdout + done.stderr
 
 
@@ -98,6 +103,63 @@ def test_a_plain_cluster_loses_no_acknowledged_write(tmp_path, monkeypatch):
         up(folder, port)
         with client_of(port) as client:
             assert {key: client.get(key) for key in acknowledged} == acknowledged
+
+
+def test_a_primary_whose_volume_was_restored_from_a_snapshot_waits_for_its_replica(tmp_path, monkeypatch):
+    """Inodes and times are the same in a snapshot, so only the voters know that the node lacks writes."""
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    image, snapshot, folder, port = (
+        tmp_path / "disk.img",
+        tmp_path / "snapshot.img",
+        tmp_path / "cluster",
+        free_ports(9),
+    )
+    subprocess.run(["mkfs.ext4", "-q", "-b", "4096", image, "32M"], check=True)
+    keys = [f"key{number}" for number in range(500)]
+    try:
+        up(folder, port, "--no-cluster")
+        assert run_forked("down", "--dir", folder).returncode == 0
+        primary, replica = state.load(folder).plan.nodes
+        volume = folder / primary.name
+        files = volume.rename(tmp_path / "files")
+        volume.mkdir()
+        with mounted(image, volume):
+            shutil.copytree(files, volume, dirs_exist_ok=True)
+            os.sync()
+            up(folder, port, "--no-cluster")
+            subprocess.run(["cp", image, snapshot], check=True)
+            with redis.Redis(HOST, primary.port) as client:
+                written = client.info("replication")["master_repl_offset"]
+                assert [client.set(key, 1) for key in keys] == [True] * len(keys)
+            voters = [folder / each.name for each in state.load(folder).plan.sentinels]
+            wait_until(
+                lambda: min(map(saved_watermark, voters)) > written, TIMEOUT_S, "the voters have saved the offset"
+            )
+            kill_servers(folder)
+        with mounted(snapshot, volume):
+            with contextlib.ExitStack() as stack:
+                programs = {primary: "trivet_node"} | dict.fromkeys(
+                    state.load(folder).plan.sentinels, "trivet_sentinel"
+                )
+                for server, program in programs.items():
+                    command = [sys.executable, "-m", program, str(config_path(folder, server))]
+                    process = stack.enter_context(subprocess.Popen(command, cwd=folder / server.name))
+                    stack.callback(process.kill)
+                client = stack.enter_context(redis.Redis(HOST, primary.port))
+                wait_until(lambda: is_waiting(client), TIMEOUT_S, "the node has compared")
+            up(folder, port, "--no-cluster")
+            with redis.Redis(HOST, replica.port) as client:
+                assert (client.role()[0], client.exists(*keys)) == (b"master", len(keys))
+            kill_servers(folder)
+    finally:
+        kill_servers(folder)
+
+
+def is_waiting(client):
+    with contextlib.suppress(redis.ConnectionError):
+        fields = client.info("replication")
+        return (fields.get("sync_state"), fields.get("sync_is_member")) == ("waiting", 0)
+    return False
 
 
 @contextlib.contextmanager

@@ -1,12 +1,13 @@
 """Synchronous replication with real nodes and sentinels. tests/simulation/failover has the rarer failures."""
 
-import json
 import shutil
 
+import attrs
 import pytest
 
-from tests.support.processes import attempt, wait_until
+from tests.support.processes import attempt, saved_watermark, wait_until
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer
+from trivet_node.server.synchronous.machine.identity import encode_state, parse_state
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
 
@@ -40,6 +41,13 @@ class Shard:
         assert count > self.count
         self.count = count
 
+    def write_and_report(self, node):
+        """Write, and wait until the sentinels have saved that the shard has come so far."""
+        offset = int(info(node)["master_repl_offset"])
+        self.write(node)
+        folders = [each.folder for each in self.sentinels]
+        wait_until(lambda: min(map(saved_watermark, folders)) > offset, PATIENCE_S, "the watermarks")
+
     def kill(self, *nodes):
         # No node may react to the end of another one.
         for act in (self.group.pause, self.group.kill):
@@ -61,7 +69,8 @@ def state_file(node):
 
 
 def reboot(node):
-    state_file(node).write_text(json.dumps(json.loads(state_file(node).read_text()) | {"boot_id": "an earlier boot"}))
+    saved = parse_state(state_file(node).read_text())
+    state_file(node).write_text(encode_state(attrs.evolve(saved, boot_id="an earlier boot")))
 
 
 @pytest.fixture(scope="module", params=["sentinels", "cluster"])
@@ -92,7 +101,7 @@ def test_either_node_serves_alone(shard):
 def test_a_member_takes_over_from_a_primary_whose_files_are_an_old_copy(shard, tmp_path):
     primary, replica = shard.settle()
     shutil.copytree(primary.folder / "appendonlydir", tmp_path / "copy")
-    shard.write(primary)
+    shard.write_and_report(primary)
     shard.kill(primary, replica)
     shutil.rmtree(primary.folder / "appendonlydir")
     shutil.copytree(tmp_path / "copy", primary.folder / "appendonlydir")
@@ -105,7 +114,7 @@ def test_a_member_takes_over_from_a_primary_whose_files_are_an_old_copy(shard, t
 def test_a_replica_whose_folder_is_overwritten_by_an_old_copy_waits_for_its_primary(shard, tmp_path):
     primary, replica = shard.settle()
     shutil.copytree(replica.folder, tmp_path / "copy")
-    shard.write(primary)
+    shard.write_and_report(primary)
     shard.kill(primary, replica)
     shutil.copytree(tmp_path / "copy", replica.folder, dirs_exist_ok=True)
     shard.group.restart(replica.address.port)

@@ -21,7 +21,7 @@ from tests.support.manual import Shell, examples
 from tests.support.processes import HOST, ForkedServer, call, free_port, free_ports, start_trivet_node, wait_until
 from tests.support.servers import info
 from trivet_node.version import TRIVET_VERSION
-from trivet_wire.process.files import DISK
+from trivet_wire.json_messages import load_checked, with_checksum
 from trivet_wire.reply_parsing import info_fields
 
 pytestmark = pytest.mark.long
@@ -78,16 +78,10 @@ def with_ports(text, first_port):
     return re.sub(r"\b[23]17[01]\d\b", lambda port: str(int(port[0]) - folders.FIRST_PORT + first_port), text)
 
 
-def as_own(state, directory):
-    """Return the content of an .in-sync file with the inode and the ctime that the unpacked files have got.
-
-    With those of the original files, the node would treat `directory` as a restored copy, and leave the in-sync set.
-    """
-    own = {"files_id": DISK.directory_id(directory), "boot_id": "earlier"}
-    if "stamp" in state:
-        number = state["stamp"].partition(":")[0]
-        own["stamp"] = f"{number}:{DISK.changed_ns(directory / f'appendonly.aof.stamp-{number}')}"
-    return state | own
+def as_before_boot(text):
+    """Return an .in-sync file with another boot ID."""
+    fields = load_checked(text) | {"boot_id": "earlier"}
+    return json.dumps(with_checksum(fields) if "checksum" in text else fields)
 
 
 def relocate(directory, first_port=folders.FIRST_PORT):
@@ -98,7 +92,7 @@ def relocate(directory, first_port=folders.FIRST_PORT):
         if path.suffix in (".conf", ".json", ".in-sync"):
             times, text = path.stat(), path.read_text().replace(str(folders.ORIGIN), str(directory))
             if path.suffix == ".in-sync":
-                text = json.dumps(as_own(json.loads(text), path.with_name("appendonlydir")))
+                text = as_before_boot(text)
             path.write_text(with_ports(text, first_port))
             # A start compares the times of some files.
             os.utime(path, ns=(times.st_atime_ns, times.st_mtime_ns))

@@ -33,6 +33,7 @@ from trivet_deploy.servers.supervisor.owner import Child, Supervisor
 from trivet_deploy.servers.supervisor.programs import COMMAND, Program
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.connection import ConnectionClosed, ErrorReply, encode_request
+from trivet_wire.json_messages import load_checked
 
 HOST: Final = "127.0.0.1"
 TRIVET: Final = [sys.executable, "-m", "trivet_deploy.cli"]
@@ -378,3 +379,9 @@ def run_program(source: str, *arguments: object) -> str:
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()
+
+
+def saved_watermark(folder):
+    """Return the offset that the sentinel with this folder has saved for its only shard; -1 if there is none."""
+    marks = [mark for path in folder.glob("s*.conf.watermarks") for mark in load_checked(path.read_bytes()).values()]
+    return marks[0][1] if marks else -1

@@ -4,6 +4,8 @@ The client must not import this module, because it is installed without msgspec.
 """
 
 import json
+import re
+import zlib
 from collections.abc import Collection
 from typing import Any, TypeVar
 
@@ -20,6 +22,25 @@ def load(text: str | bytes) -> dict[str, Any]:
         return convert(json.loads(text), dict[str, Any])
     except RecursionError as error:
         raise ValueError("it is nested too deeply") from error
+
+
+def with_checksum(fields: dict[str, Any], context: str = "") -> dict[str, Any]:
+    """Return the fields for load_checked(). The checksum also covers `context`, which is stored elsewhere."""
+    return {**fields, "checksum": _checksum(fields, context)}
+
+
+def load_checked(text: str | bytes, context: str = "") -> dict[str, Any]:
+    """Return the fields of an object whose checksum is right. Objects of releases up to 0.11 have none."""
+    fields = load(text)
+    if "checksum" in fields and fields.pop("checksum") != _checksum(fields, context):
+        raise ValueError("its checksum is wrong")
+    return fields
+
+
+def _checksum(fields: dict[str, Any], context: str) -> str:
+    """Addresses do not count: they identify no server, and whoever moves servers may replace them in the files."""
+    text = re.sub(r'"address": "[^"]*"', "", json.dumps([context, fields], sort_keys=True))
+    return f"{zlib.crc32(text.encode()):08x}"
 
 
 def convert(fields: object, kind: type[_T], optional: Collection[str] = ()) -> _T:

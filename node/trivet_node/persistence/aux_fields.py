@@ -26,7 +26,7 @@ _IDLE: Final = b"repl-idle"
 EMPTY_START: Final = b"trivet-empty-start"
 _SOURCE_MAX: Final = 262
 # Redis reads annotations of up to 1024 bytes.
-_ANNOTATED_IDS_MAX: Final = 8
+ANNOTATED_IDS_MAX: Final = 8
 _LATER_OFFSET: Final = b"#repl-offset="
 # Ends the validity of an earlier line of history_annotation() in an append-only file.
 NO_POINT: Final = b"#repl-id=\r\n"
@@ -114,12 +114,12 @@ def _annotated_ids(replication: Replication) -> list[tuple[bytes, int]]:
     history = replication.history
     earlier = history.earlier_ids()
     # If this node restarts again before it writes, its replicas still have one of these IDs.
-    same_data = [each for each in earlier if each[1] == history.offset + 1][:_ANNOTATED_IDS_MAX]
+    same_data = [each for each in earlier if each[1] == history.offset + 1][:ANNOTATED_IDS_MAX]
     if replication.role.is_primary and not same_data:
         # A primary writes many lines. joined_annotation() finds the IDs in the first ones.
         return []
     older = [each for each in earlier if each[1] <= history.offset]
-    return (older + same_data)[-_ANNOTATED_IDS_MAX:]
+    return (older + same_data)[-ANNOTATED_IDS_MAX:]
 
 
 def offset_annotation(replication: Replication) -> bytes:

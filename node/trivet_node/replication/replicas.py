@@ -58,6 +58,8 @@ class Replica:
         self.synced: int = -1
         # Its name in synchronous replication; empty if it has sent none.
         self.member: str = ""
+        # The node ID that its handshake has named.
+        self.node_id: str = ""
         # The offset of its snapshot, and the stream that waits for the snapshot or for this node's append-only file.
         self.snapshot_offset: int = 0
         self.held: list[bytes] = []

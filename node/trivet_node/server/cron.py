@@ -74,6 +74,7 @@ def tick(server: Server, now_ms: int) -> bool:
     replication_cron.tick(server)
     if is_step_due(server):
         synchronous.advance(server)
+    synchronous.report_watermark(server)
     if first_replicas.tick(server):
         pause.release_clients(server)
     handover.leave_failed_disk(server)

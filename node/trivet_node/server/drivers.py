@@ -364,7 +364,7 @@ class ReplacedDataControl:
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class InSyncControl:
-    """The state file of synchronous replication, and what tells whether the data on disk is still the same."""
+    """The state file of synchronous replication."""
 
     def load(self) -> str:
         """Return the text of the state file; empty if there is none."""
@@ -376,18 +376,6 @@ class InSyncControl:
 
     def boot_id(self) -> str:
         """Return a text that changes when the machine starts again; empty if the system has none."""
-        raise NotImplementedError
-
-    def files_id(self) -> str:
-        """Return a text that changes when a copy replaces the directory of the append-only file."""
-        raise NotImplementedError
-
-    def stamp(self, previous: str, *, is_final: bool) -> str:
-        """Return the text for has_stamp() in the next state file. `is_final`: the node ends. Raises OSError."""
-        raise NotImplementedError
-
-    def has_stamp(self, stamp: str) -> bool:
-        """Return False if someone may have copied files into that directory since stamp(). Raises OSError."""
         raise NotImplementedError
 
 

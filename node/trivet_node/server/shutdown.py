@@ -35,6 +35,7 @@ from trivet_node.server.shutdown_state import (
     ShutdownState,
 )
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
+from trivet_node.server.synchronous import driver as synchronous
 from trivet_node.server.synchronous import leases, state_file
 from trivet_wire.units import MS_PER_S
 
@@ -164,6 +165,7 @@ def _finish(server: Server) -> bool:
         _cancel(server)
         return False
     state_file.save(server, is_final=True)
+    synchronous.report_watermark(server)
     if server.cluster is not None and server.cluster.has_unsaved_changes():
         server.drivers.cluster_bus.perform(SaveConfig(False, False))
     server.drivers.cluster_bus.finish_saves()

@@ -62,12 +62,11 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles, ne
     set_check(server, CHECK_LOADING, False)
     server.snapshots.loaded(int(server.keyspace.dirty))
     point = aof.history_point if reader is None else history_point(reader.aux_fields)
+    files = LoadedFiles(has_files, aof.was_edited, aof.was_repaired, aof.was_torn, point)
     # A replica cannot continue an open slot migration: it needs a full synchronization.
     if server.slot_imports and server.replication.primary_link:
         point = None
-    offset = 0 if point is None else point.offset
-    files = LoadedFiles(has_files, aof.was_edited, aof.was_repaired, offset, aof.continues_empty_start, aof.was_torn)
-    if not _resume(server, point, files) or not _finish_start(server, aof):
+    if not _resume(server, point, files, aof) or not _finish_start(server, aof):
         # Clients may be served once more before the process ends.
         set_check(server, CHECK_LOADING, True)
         return False
@@ -101,14 +100,13 @@ def _guard_backup(host: Host, server: Server, path: Path, *, is_loaded: bool) ->
         server.log.notice(f"{path} was not loaded, because the append-only file has all its writes")
 
 
-def _resume(server: Server, point: HistoryPoint | None, files: LoadedFiles) -> bool:
+def _resume(server: Server, point: HistoryPoint | None, files: LoadedFiles, aof: AofFiles) -> bool:
     """Take up replication with the loaded data. Return False if that fails."""
     if point is not None and (not point.has_more or recovery.may_keep_torn_point(server)):
         roles.resume_history(server, point)
     try:
         has_record = synchronous.start(server, files)
     except (OSError, ValueError) as error:
-        # With the new replication ID in them, the files would count as replaced.
         close_unchanged(server)
         server.log.warning(
             f"Cannot start with the state file {state_file_name(server.config)}: {error}. If you delete it, this node "
@@ -119,7 +117,7 @@ def _resume(server: Server, point: HistoryPoint | None, files: LoadedFiles) -> b
         # Also after a shutdown, because the files can be an older copy.
         recovery.begin(server, point if point.has_more else None)
     elif point is None and not files.was_edited:
-        recovery.note_empty_start(server, files.continues_empty_start)
+        recovery.note_empty_start(server, aof.continues_empty_start)
     return True
 
 

@@ -39,7 +39,7 @@ from trivet_wire.host.disk import Disk
 from trivet_wire.host.file_lock import FileLock
 from trivet_wire.lineage import format_lineage, parse_lineage
 from trivet_wire.newer_options import OLDER_NAMES
-from trivet_wire.record.messages import encode, parse_vote
+from trivet_wire.record.messages import encode_votes, parse_vote
 
 _NOT_REPLACEABLE: Final = (errno.EBUSY, errno.EXDEV, errno.EACCES, errno.EPERM)
 
@@ -50,12 +50,13 @@ def restore(config: Config, sentinel: Sentinel) -> None:
     for table in (_MONITORING, _STATE):
         for directive in directives:
             name, arguments = directive.words[1].lower(), directive.words[2:]
-            if (name in _MONITORING) is not (table is _MONITORING):
+            if name == "vote" or (name in _MONITORING) is not (table is _MONITORING):
                 continue
             try:
                 _restore_one(config.disk, sentinel, name, arguments)
             except BadOption as error:
                 raise directive.error(str(error)) from error
+    _restore_votes(sentinel, [directive for directive in directives if directive.words[1].lower() == "vote"])
     for group in sentinel.groups.values():
         # The links exist already, but the group's password comes in a later directive.
         groups.reconnect_nodes(sentinel, group)
@@ -196,14 +197,15 @@ def _restore_current_epoch(sentinel: Sentinel, arguments: list[str]) -> None:
     _epoch(sentinel, arguments[0])
 
 
-def _restore_vote(sentinel: Sentinel, arguments: list[str]) -> None:
-    name, sentinel.vote_token, vote = arguments
-    try:
-        sentinel.votes[name] = parse_vote(vote)
-    except ValueError as error:
-        raise BadOption(
-            f"The vote is damaged ({error}). Remove all 'sentinel vote' lines, then replace this voter"
-        ) from error
+def _restore_votes(sentinel: Sentinel, directives: list[Directive]) -> None:
+    """Raises ConfigError."""
+    for directive in directives:
+        try:
+            name, sentinel.vote_token, vote = directive.words[2:]
+            sentinel.votes[name] = parse_vote(vote, sentinel.vote_token, len(directives))
+        except ValueError as error:
+            advice = "Remove all 'sentinel vote' lines, then replace this voter"
+            raise directive.error(f"This vote is damaged, or another one is missing ({error}). {advice}") from error
 
 
 def _epoch(sentinel: Sentinel, text: str) -> int:
@@ -229,7 +231,6 @@ _STATE: Final[dict[str, tuple[int, int, Restorer]]] = {
     "config-epoch": (2, 2, _restore_config_epoch),
     "leader-epoch": (2, 2, _restore_leader_epoch),
     "current-epoch": (1, 1, _restore_current_epoch),
-    "vote": (3, 3, _restore_vote),
 }
 
 
@@ -304,8 +305,8 @@ def _state_words(sentinel: Sentinel) -> list[list[str]]:
         lines += [_named(words, cluster.name) for words in written_settings(cluster.settings)]
     for group in sentinel.groups.values():
         lines += _group_words(sentinel, group)
-    lines += [["vote", name, sentinel.vote_token, encode(vote)] for name, vote in sentinel.votes.items()]
-    return lines
+    token = sentinel.vote_token
+    return lines + [["vote", name, token, text] for name, text in encode_votes(sentinel.votes, token).items()]
 
 
 def _named(words: list[str], name: str) -> list[str]:

@@ -2,6 +2,8 @@
 
 vote      Only nodes propose (trivet_wire/record/). The sentinel saves its vote, then reports it to all the group's
           nodes. Votes are kept apart from the groups, so they survive SENTINEL RESET and REMOVE.
+remember  The sentinel keeps the latest watermark of each record, and reports it. By that, a restarted node knows
+          whether it lacks acknowledged writes.
 select    Only a member is asked to become the primary (selection.py). The node then changes the record itself.
 follow    When the record's primary reports that role, it becomes the group's primary, with or without an election.
           Hello messages and CLUSTER SHARDS do not replace it while it works, and no node is told to follow another.
@@ -16,7 +18,7 @@ from trivet_sentinel.machine.state import Group, Link, Node, Sentinel
 from trivet_wire.addresses import Address, parse_address
 from trivet_wire.host.steps import declare_step
 from trivet_wire.record import acceptor
-from trivet_wire.record.messages import Record, Report, Vote, encode, parse_request, version_of
+from trivet_wire.record.messages import Record, Report, Vote, encode, later, parse_request, version_of
 
 _RETRY_MS: Final = 500
 # A report is repeated after this time. Otherwise the loss of the right to send it would show only at the next vote.
@@ -71,6 +73,10 @@ def receive(sentinel: Sentinel, link: Link, name: str, payload: bytes) -> None:
         return
     if request.decided is not None and not _bind(sentinel, group, request.decided):
         return
+    if request.decided is not None and (
+        watermark := later(sentinel.watermarks.get(request.decided.id), request.watermark)
+    ):
+        sentinel.watermarks[request.decided.id] = watermark
     before = sentinel.votes.get(name, _NO_VOTE)
     vote = acceptor.answer(before, request)
     if vote != before:
@@ -138,6 +144,7 @@ def report_if_due(sentinel: Sentinel, group: Group, node: Node) -> None:
         return
     if node.report_due_ms and not _is_worth_a_retry(group, node):
         return
+    record, primary = decided(sentinel, group), group.current_primary()
     report = Report(
         voter(sentinel),
         sentinel.votes.get(group.name, _NO_VOTE),
@@ -146,8 +153,10 @@ def report_if_due(sentinel: Sentinel, group: Group, node: Node) -> None:
         tuple(group.peers),
         group.settings.down_after_ms,
         group.wanted_voters,
-        is_to_primary=node is group.current_primary() and group.failover is None,
-        is_cluster_synchronous=decided(sentinel, group) is None and is_cluster_synchronous(sentinel, group.cluster),
+        is_to_primary=node is primary and group.failover is None,
+        is_cluster_synchronous=record is None and is_cluster_synchronous(sentinel, group.cluster),
+        working_primary=primary.run_id if node is not primary and has_working_primary(sentinel, group) else "",
+        watermark=None if record is None else sentinel.watermarks.get(record.id),
     )
 
     def answered(reply: Reply) -> None:

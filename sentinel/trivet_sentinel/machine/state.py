@@ -25,7 +25,7 @@ from trivet_sentinel.machine.timing import Timing
 from trivet_wire.addresses import Address, is_local_only, is_loopback
 from trivet_wire.lineage import Lineage, Position
 from trivet_wire.promotion import OUTDATED_DELAY_MS, Copy, Wait
-from trivet_wire.record.messages import Member, Report, Vote
+from trivet_wire.record.messages import Member, Report, Vote, Watermark
 
 NEVER_DUE_MS = 2**62
 WAITING_SCRIPTS_MAX = 256
@@ -536,6 +536,8 @@ class Sentinel:
     # The votes on records by the group's name, and the random part of our name as a voter: see record.py.
     votes: dict[str, Vote] = attrs.field(factory=dict)
     vote_token: str = ""
+    # How far each shard has come, by the ID of its record. The driver saves them in the background.
+    watermarks: dict[str, Watermark] = attrs.field(factory=dict)
     links: dict[tuple[Address, bool, Credentials], Link] = attrs.field(factory=dict)
     links_by_id: dict[int, Link] = attrs.field(factory=dict)
     orders: list[Order] = attrs.field(factory=list)

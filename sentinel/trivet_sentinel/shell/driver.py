@@ -36,6 +36,7 @@ from trivet_sentinel.machine.machine import SentinelMachine
 from trivet_sentinel.shell.clients import Clients
 from trivet_sentinel.shell.links import Links
 from trivet_sentinel.shell.startup import SavedSentinel, listen_without_tls, read_sentinel
+from trivet_sentinel.shell.watermarks import WatermarkFile
 from trivet_wire.acl.file import user_lines
 from trivet_wire.acl.log import AclLog
 from trivet_wire.config_text import to_bytes
@@ -117,6 +118,7 @@ class SentinelDriver:
             listeners=dict(listener_fields(config.bind, config.port, config.unix_socket, config.tls_port)),
         )
         self._clients = Clients(host, self.server, config, self._execute)
+        self._watermarks = WatermarkFile(host, saved.sentinel, saved.file.path)
         self._next_tick_changed = host.event()
         self._sleeping_until_ms = 0
         self._save_failed = False
@@ -129,11 +131,13 @@ class SentinelDriver:
         async with host.open_nursery() as nursery:
             self._nursery = nursery
             self._links = Links(host, nursery, self.deliver, self._tls, self._config.bind_source_addr)
+            self._watermarks.load()
             self._start()
             for listener in sockets:
                 nursery.start_soon(accept_streams, host, listener, nursery, self._clients.serve)
-            for task in (self._tick_forever, self._check_disk_forever, *tasks):
+            for task in (self._tick_forever, self._check_disk_forever, self._watermarks.save_forever, *tasks):
                 nursery.start_soon(task)
+        self._watermarks.save_at_end()
 
     def _start(self) -> None:
         sentinel = self.machine.sentinel
@@ -207,6 +211,7 @@ class SentinelDriver:
         if self.server.reply_after_save is not None:
             self.server.confirm_save(self._ensure_saved())
         self._flush()
+        self._watermarks.note_step()
         if self.machine.next_tick_ms() < self._sleeping_until_ms:
             self._next_tick_changed.set()
         if self.server.shutdown_requested:

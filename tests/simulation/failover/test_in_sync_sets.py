@@ -3,6 +3,7 @@
 import pytest
 
 from tests.simulation.operating import KEY, configure, demand, logged_at, run_until_info
+from tests.simulation.persistence.stored_files import voters_know
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.disk import HOME
 from trivet_node.server.state import CHECK_LOADING
@@ -121,6 +122,7 @@ def test_a_member_takes_over_from_a_primary_that_has_lost_files(system, shard, l
     primary, replica = shard.settle()
     copy = data_files(primary)
     shard.write(primary)
+    system.expect(lambda: voters_know(system, primary), "the report to the voters", 200)
     kill(primary, replica)
     put_back(primary, copy if loss == "copy" else {})
     if loss == "everything":

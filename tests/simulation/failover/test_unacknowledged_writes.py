@@ -124,17 +124,17 @@ def test_asynchronous_writes_are_a_warning_although_the_mode_is_on_again(simulat
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("change", ["edit", "backup"])
-def test_files_that_an_operator_has_changed_are_a_warning(simulate, shards, change):
+@pytest.mark.parametrize(("change", "level"), [("edit", "warning"), ("copy", "notice")])
+def test_files_that_an_operator_has_replaced_are_a_warning_if_they_differ(simulate, shards, change, level):
     system, primary, replica = start(simulate, shards)
     write_without_reply(system, primary)
     primary.kill()
     wait_for_takeover(system, replica)
     files = {path: data for path, data in primary.storage.files().items() if path.startswith("appendonlydir/")}
-    if change == "backup":
+    if change == "copy":
         primary.storage.remove("appendonlydir")
     for path, data in files.items():
         primary.storage.put(path, data.replace(b"everywhere", b"EVERYWHERE") if change == "edit" else data)
     if change == "edit":
         run_tool(primary, "--accept-edit")
-    assert verdict_after_return(system, primary) == ["warning"]
+    assert verdict_after_return(system, primary) == [level]

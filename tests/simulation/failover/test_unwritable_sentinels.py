@@ -28,4 +28,4 @@ def test_ckquorum_counts_only_sentinels_that_can_save(simulate, error):
     second.storage.write_error = third.storage.write_error = 0
     assert system.world.run_until(lambda: "OK 3 usable" in quorum_at(system, first), 8000, 500)
     assert b"sentinel_last_save_status:ok" in system.call(second, "INFO")
-    assert list(second.storage.files()) == ["sentinel.conf"]
+    assert sorted(second.storage.files()) == ["sentinel.conf", "sentinel.conf.watermarks"]

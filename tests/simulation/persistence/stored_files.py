@@ -48,6 +48,13 @@ def write(system, *lines):
     system.world.run(100)
 
 
+def voters_know(system, primary):
+    """Return whether each sentinel has the primary's latest write in its watermark."""
+    record_id = primary.server.synchronous.in_sync.configuration.id
+    marks = [each.state.watermarks.get(record_id) for each in system.sentinels]
+    return all(mark is not None and mark.offset == primary.server.replication.history.last_write for mark in marks)
+
+
 def stop(system, how="terminate"):
     # A replica that ends before its primary misses the end of the stream.
     for servers in (system.sentinels, system.nodes[:1], system.nodes[1:]):

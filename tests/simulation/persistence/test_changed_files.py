@@ -347,7 +347,7 @@ def test_a_replica_keeps_its_damaged_files_and_gets_the_rest_from_its_primary(si
     write(system, "SET {b}old before", "SET {b}new 2")
     stop(system, "kill")
     change(replica, *DAMAGE[damage])
-    is_data = re.compile("appendonlydir/(?!.*(stamp|snapshot))").match
+    is_data = re.compile("appendonlydir/(?!.*snapshot)").match
     originals = {path: data for path, data in replica.storage.files().items() if is_data(path)}
     start(system)
     check_copies(system, b"before", b"2")

@@ -15,6 +15,7 @@ from trivet_node.server import output
 from trivet_node.server.slot_migration import slot_ledger
 from trivet_node.server.synchronous import driver, handshake, output_commit
 from trivet_node.server.synchronous.machine import identity
+from trivet_node.server.synchronous.machine import machine as machine_module
 from trivet_node.server.synchronous.machine.acknowledgements import Acknowledgements, LocalMember
 from trivet_node.server.synchronous.machine.held_replies import HeldReplies
 from trivet_node.server.synchronous.machine.in_sync_set import InSyncSet, has_returned
@@ -27,7 +28,7 @@ pytestmark = pytest.mark.long
 LOST = "lost write|old data"
 FOREVER = 2**60
 # These would notice many omissions before any client does.
-ASSERTIONS = [(driver, "_assert_rules"), (InSyncSet, "_assert_permitted")]
+ASSERTIONS = [(driver, "_assert_rules"), (InSyncSet, "_assert_permitted"), (identity, "_is_behind")]
 
 
 @attrs.frozen
@@ -78,8 +79,8 @@ def forget_earlier_leases(start, server, has_files):
     return has_record
 
 
-def keep_ids(_real, saved, *_):
-    return Member(saved.node_id, saved.data_id), ""
+def keep_ids(*_):
+    return identity.Change.NONE, ""
 
 
 def first_to_return_wins(may_replace, machine, record, facts):
@@ -146,11 +147,9 @@ RULES = {
     "fence": Rule(
         scenarios.promotion_beside_a_connected_primary, LocalMember, "fence", returning(None), "in vain for a write"
     ),
-    "data id after a power failure": Rule(
-        scenarios.power_failure_of_the_replica, identity, "member_after_start", keep_ids
-    ),
-    "data id of replaced files": Rule(scenarios.older_files_on_the_replica, identity, "member_after_start", keep_ids),
-    "data id of empty files": Rule(scenarios.return_of_an_empty_primary, identity, "member_after_start", keep_ids),
+    "data id after a power failure": Rule(scenarios.power_failure_of_the_replica, machine_module, "judge", keep_ids),
+    "data id of replaced files": Rule(scenarios.older_files_on_the_replica, machine_module, "judge", keep_ids),
+    "data id of empty files": Rule(scenarios.return_of_an_empty_primary, machine_module, "judge", keep_ids),
     "copy only the primary": Rule(
         scenarios.member_that_follows_an_empty_node, handshake, "check_answer", returning(None)
     ),

@@ -196,6 +196,8 @@ def test_the_checks_fail_if_replies_do_not_wait_for_the_sync_of_the_primary(simu
     monkeypatch.setattr(
         HeldReplies, "advance", lambda held, write, offset, _, *rest: advance(held, write, offset, write, *rest)
     )
+    # The voters would tell the primary that it lacks the write.
+    monkeypatch.setattr("trivet_node.server.synchronous.machine.identity._is_behind", lambda *_: False)
     lose_power_while_only_the_replica_has_synced(stage)
     stage.replica.kill()
     stage.primary.start()

@@ -1,5 +1,6 @@
 """A sentinel votes on the record of a group, and follows it."""
 
+import re
 from pathlib import Path
 from random import Random
 
@@ -9,13 +10,14 @@ import pytest
 from tests.support.sentinel_harness import MY_ID, OTHER_ID, PRIMARY, REPLICA, SECOND_REPLICA, THIRD_ID, SentinelHarness
 from trivet_sentinel.config import state_file
 from trivet_sentinel.config.loading import load
+from trivet_sentinel.config.process_options import ConfigError
 from trivet_sentinel.machine import record
 from trivet_sentinel.machine.events import Effect, Received, SaveState, Transmit
 from trivet_sentinel.machine.selection import select_replica
 from trivet_sentinel.machine.state import Sentinel
 from trivet_wire.connection import ErrorReply
 from trivet_wire.process.files import DISK
-from trivet_wire.record.messages import PUSH, Ballot, Member, Record, Request, encode, parse_report
+from trivet_wire.record.messages import PUSH, Ballot, Member, Record, Request, Vote, Watermark, encode, parse_report
 
 FIRST, SECOND, THIRD = (Member(one.host, "data", str(one)) for one in (PRIMARY, REPLICA, SECOND_REPLICA))
 FOURTH_ID = "d" * 40
@@ -82,6 +84,32 @@ def test_a_vote_survives_removal_restart_and_a_new_name(harness: SentinelHarness
     harness.run(200)
     push(harness, Request(present), "other")
     assert harness.sentinel.votes == {"other": vote}
+
+
+@pytest.mark.parametrize(
+    ("pattern", "replacement"),
+    [(r"\[3,", "[2,"), (r"(vote m )\w", r"\1_"), (r"sentinel vote other .*", "")],
+    ids=["a digit", "the token", "a missing vote"],
+)
+def test_a_sentinel_refuses_changed_votes(
+    harness: SentinelHarness, tmp_path: Path, pattern: str, replacement: str
+) -> None:
+    push(harness, Request(decided(harness), Ballot(3, "n")))
+    harness.sentinel.votes["other"] = Vote()
+    path = tmp_path / "sentinel.conf"
+    path.write_text(re.sub(pattern, replacement, state_file.render([], harness.sentinel)))
+    with pytest.raises(ConfigError, match=r"checksum is wrong.*replace this voter"):
+        state_file.restore(load(DISK, path, []), Sentinel(MY_ID, Random(2)))
+
+
+def test_a_watermark_never_goes_back_and_needs_neither_a_save_nor_a_report(harness: SentinelHarness) -> None:
+    present = decided(harness)
+    latest = Watermark(2, 50, ("id",))
+    for watermark in (Watermark(1, 900, ("id",)), latest, Watermark(2, 40, ("id",)), None):
+        assert push(harness, Request(present, watermark=watermark)) == []
+    effects = push(harness, Request(present, Ballot(3, "n")))
+    reports = [parse_report(one.arguments[2]) for one in effects if isinstance(one, Transmit) and one.is_vote]
+    assert {report.watermark for report in reports} == {latest}
 
 
 @pytest.mark.parametrize(("error", "retries"), [("NOPERM no", 1), ("BUSY now", 1), ("ERR Unrecognized option", 0)])

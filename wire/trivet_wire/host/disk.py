@@ -79,14 +79,6 @@ class Disk(ABC):
         """Return whether `path` exists and is a name of `file`."""
 
     @abstractmethod
-    def directory_id(self, path: Path) -> str:
-        """Return a text that differs for a copy of a directory."""
-
-    @abstractmethod
-    def changed_ns(self, path: Path) -> int:
-        """Return when a file was last created or changed (ctime). Unlike the time of modification, no copy keeps it."""
-
-    @abstractmethod
     def temporary_path(self, path: Path) -> Path:
         """Return the path at which this process writes the new contents of `path`."""
 

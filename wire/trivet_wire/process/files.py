@@ -108,12 +108,6 @@ class SystemDisk(Disk):
     def matching(self, pattern: str) -> list[str]:
         return sorted(glob.glob(pattern))
 
-    def directory_id(self, path: Path) -> str:
-        return linux.directory_id(str(path))
-
-    def changed_ns(self, path: Path) -> int:
-        return path.stat().st_ctime_ns
-
     def temporary_path(self, path: Path) -> Path:
         return temporary_path(path, os.getpid())
 

@@ -401,21 +401,3 @@ def boot_id() -> str:
             return file.read().strip()
     except OSError:
         return ""
-
-
-def directory_id(path: str) -> str:
-    """Return a text that differs for a copy of a directory. Raises OSError."""
-    # A new directory often gets the inode of a deleted one. Some mounts do not keep inode numbers.
-    return str(creation_time_ns(path) or Path(path).stat().st_ino)
-
-
-def creation_time_ns(path: str) -> int:
-    """Return when a file was created; 0 on other systems, and if the file system does not tell. (statx(2).)"""
-    current_directory, birth_time = -100, 0x800
-    result = ctypes.create_string_buffer(256)
-    if IS_PORTABLE or not hasattr(_LIBC, "statx"):
-        return 0
-    if _LIBC.statx(current_directory, os.fsencode(path), 0, birth_time, result) != 0:
-        return 0
-    mask, seconds, nanoseconds = struct.unpack_from("=I76xqI", result)
-    return int(seconds * 10**9 + nanoseconds) if mask & birth_time else 0

@@ -9,11 +9,11 @@ from typing import Final, NamedTuple, TypeVar
 
 import attrs
 
-from trivet_wire.json_messages import convert, load
+from trivet_wire.json_messages import convert, load, load_checked, with_checksum
 
 PUSH: Final = b"record"
 VOTERS_MIN: Final = 3
-_OPTIONAL: Final = ("decided", "accepted", "proposal")
+_OPTIONAL: Final = ("decided", "accepted", "proposal", "watermark", "working_primary")
 
 _T = TypeVar("_T")
 
@@ -54,6 +54,18 @@ class Ballot(NamedTuple):
 NO_BALLOT: Final = Ballot(0, "")
 
 
+class Watermark(NamedTuple):
+    """How far a shard has come: all members of `version` have stored the write that ends at `offset`.
+
+    `history_ids` are replication IDs under which the stream has that write. Offsets alone cannot be compared, because
+    an accepted loss or an edit lets them begin again.
+    """
+
+    version: int
+    offset: int
+    history_ids: tuple[str, ...]
+
+
 @attrs.frozen
 class Vote:
     """What a sentinel saves: the latest decided record that it knows, and its part in deciding the next version."""
@@ -71,6 +83,8 @@ class Request:
     decided: Record | None
     ballot: Ballot = NO_BALLOT
     proposal: Record | None = None
+    # From the primary: remember this.
+    watermark: Watermark | None = None
 
 
 @attrs.frozen
@@ -92,17 +106,30 @@ class Report:
     is_to_primary: bool = False
     # A shard of the group's cluster has members.
     is_cluster_synchronous: bool = False
+    # The run ID of the record's primary, if that works and the receiver is another node.
+    working_primary: str = ""
+    # The latest that the sentinel knows. It changes with each write, so it causes no report of its own.
+    watermark: Watermark | None = attrs.field(default=None, eq=False)
 
 
 def version_of(record: Record | None) -> int:
     return 0 if record is None else record.version
 
 
+def members_of(record: Record | None) -> tuple[Member, ...]:
+    return () if record is None else record.members
+
+
+def later(known: Watermark | None, told: Watermark | None) -> Watermark | None:
+    """Return the later one of two watermarks of the same record; `told` if they are at the same point."""
+    return known if told is None or (known is not None and known[:2] > told[:2]) else told
+
+
 def sentinel_id(voter: str) -> str:
     return voter.partition("-")[0]
 
 
-def encode(value: Record | Vote | Request | Report) -> str:
+def encode(value: Record | Request | Report) -> str:
     return json.dumps(value, separators=(",", ":"), default=_fields_of)
 
 
@@ -114,8 +141,21 @@ def parse_record(text: str | bytes) -> Record:
     return _parse(text, Record)
 
 
-def parse_vote(text: str | bytes) -> Vote:
-    return _parse(text, Vote)
+def encode_votes(votes: dict[str, Vote], token: str) -> dict[str, str]:
+    """Return the text to save for each vote of a sentinel.
+
+    The checksum also covers the random part of the voter's name and the number of votes, so that a sentinel cannot
+    keep its name after it has lost one vote.
+    """
+    fields = {name: with_checksum(attrs.asdict(vote), f"{token} {len(votes)}") for name, vote in votes.items()}
+    return {name: json.dumps(each, separators=(",", ":")) for name, each in fields.items()}
+
+
+def parse_vote(text: str | bytes, token: str, count: int) -> Vote:
+    """Read one of the `count` results of encode_votes()."""
+    vote = convert(load_checked(text, f"{token} {count}"), Vote, _OPTIONAL)
+    check(vote)
+    return vote
 
 
 def parse_request(text: str | bytes) -> Request:

@@ -7,16 +7,12 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-import attrs
-
 from trivet_deploy.servers.launcher.folders import config_path, data_directory, write_private
 from trivet_deploy.servers.launcher.plan import ClusterPlan, ServerPlan, sentinel_config
-from trivet_deploy.servers.launcher.renames import rename_all
-from trivet_node.server.synchronous.machine.identity import SavedState, encode_state, parse_state
+from trivet_node.server.synchronous.machine.identity import SavedState, parse_state
 from trivet_wire.config_text import config_lines, file_text, lines_of, words_of
 from trivet_wire.host.disk import TEMPORARY_PREFIX
-from trivet_wire.process.linux import directory_id
-from trivet_wire.record.messages import Record, Vote, encode, parse_vote, sentinel_id
+from trivet_wire.record.messages import Record, Vote, encode_votes, parse_vote, sentinel_id
 
 
 def state_paths(folder: Path, server: ServerPlan) -> list[Path]:
@@ -34,29 +30,6 @@ def _states(folder: Path, plan: ClusterPlan) -> dict[Path, SavedState]:
         (path,) = state_paths(folder, node)
         states[path] = parse_state(path.read_text())
     return states
-
-
-def adopt_copy(folder: Path, plan: ClusterPlan) -> bool:
-    """Keep the members if the whole cluster is a copy. Return whether that has changed a file. Raises OSError.
-
-    A node with copied files is no member, because its shard may have newer writes. If all nodes are copies, none has.
-    Each node still checks at its start whether its files are complete.
-    """
-    texts = {}
-    try:
-        for path, saved in _states(folder, plan).items():
-            (files,) = (one for one in path.parent.iterdir() if one.is_dir() and path.name.startswith(f"{one.name}-"))
-            files_id = directory_id(str(files))
-            if files_id == saved.files_id:
-                return False
-            if saved.record is not None and saved.record.members:
-                texts[path] = encode_state(attrs.evolve(saved, files_id=files_id, stamp=""))
-    except ValueError:
-        return False
-    for path, text in texts.items():
-        write_private(path.with_suffix(".new"), text)
-    rename_all(folder, [(path.with_suffix(".new"), path) for path in texts])
-    return bool(texts)
 
 
 def restore_voters(folder: Path, plan: ClusterPlan) -> list[str]:
@@ -81,7 +54,8 @@ def restore_voters(folder: Path, plan: ClusterPlan) -> list[str]:
         return []
     for sentinel, voter in zip(lost, sorted(voters), strict=False):
         path, token = config_path(folder, sentinel), voter.partition("-")[2]
-        lines = [("sentinel", "vote", group, token, encode(Vote(record))) for group, record in latest.items()]
+        texts = encode_votes({group: Vote(record) for group, record in latest.items()}, token)
+        lines = [("sentinel", "vote", group, token, text) for group, text in texts.items()]
         path.parent.mkdir(mode=0o700, exist_ok=True)
         own = config_lines(("sentinel", "myid", sentinel_id(voter)), *lines)
         write_private(path, sentinel_config(sentinel, plan, path.parent) + own)
@@ -90,7 +64,7 @@ def restore_voters(folder: Path, plan: ClusterPlan) -> list[str]:
 
 def _votes(path: Path) -> Iterator[tuple[str, str, Record | None]]:
     """Yield the group, the token and the decided record of each vote in a sentinel's file. Raises ValueError."""
-    for words in map(words_of, lines_of(file_text(path.read_bytes(), path))):
-        if words and words[:2] == ["sentinel", "vote"]:
-            group, token, vote = words[2:]
-            yield group, token, parse_vote(vote).decided
+    lines = map(words_of, lines_of(file_text(path.read_bytes(), path)))
+    votes = [words[2:] for words in lines if words and words[:2] == ["sentinel", "vote"]]
+    for group, token, vote in votes:
+        yield group, token, parse_vote(vote, token, len(votes)).decided

@@ -4,9 +4,9 @@ Of a file it leaves what was synced, and any beginning of what was appended sinc
 old or its new contents. Of the changes of a directory since its last sync it leaves any number, in their order.
 """
 
+import copy
 import errno
 import io
-import itertools
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -20,10 +20,8 @@ HOME: Final = Path("/data")
 
 
 class _Contents:
-    def __init__(self, data: bytes = b"", number: int = 0) -> None:
+    def __init__(self, data: bytes = b"") -> None:
         self.data = bytearray(data)
-        # Later files of a disk have greater numbers.
-        self.number = number
         self._synced_bytes = len(data)
         # What was synced, if it is no longer the beginning of `data`.
         self._overwritten: bytes | None = None
@@ -55,8 +53,7 @@ class _Contents:
 
 
 class _Directory:
-    def __init__(self, number: int) -> None:
-        self.number = number
+    def __init__(self) -> None:
         self.entries: dict[str, _Contents | _Directory] = {}
         # The entries before each change since the last sync.
         self._earlier: list[dict[str, _Contents | _Directory]] = []
@@ -93,14 +90,7 @@ class Storage:
         self.capacity_bytes: int | None = None
         # The paths that each running process has claimed.
         self.claims: dict[Disk, set[Path]] = {}
-        self._numbers = itertools.count(1)
-        self._home = self.new_directory()
-
-    def new_directory(self) -> _Directory:
-        return _Directory(next(self._numbers))
-
-    def new_file(self, data: bytes = b"") -> _Contents:
-        return _Contents(data, next(self._numbers))
+        self._home = _Directory()
 
     def find(self, path: Path) -> _Contents | _Directory | None:
         """Return what is at an absolute path."""
@@ -134,8 +124,8 @@ class Storage:
         *folders, name = path.split("/")
         directory = self._home
         for folder in folders:
-            directory = cast(_Directory, directory.entries.setdefault(folder, self.new_directory()))
-        directory.entries[name] = self.new_file(data)
+            directory = cast(_Directory, directory.entries.setdefault(folder, _Directory()))
+        directory.entries[name] = _Contents(data)
 
     def remove(self, name: str) -> None:
         """Delete a file or a whole directory at the top durably, if it is there."""
@@ -143,7 +133,17 @@ class Storage:
         self._home.sync()
 
     def wipe(self) -> None:
-        self._home = self.new_directory()
+        self._home = _Directory()
+
+    def snapshot(self) -> Callable[[], None]:
+        """Take a snapshot of the volume, which has only what is synced. The result rolls the whole disk back to it."""
+        saved = copy.deepcopy(self._home)
+        saved.lose_unsynced(None)
+
+        def roll_back() -> None:
+            self._home = copy.deepcopy(saved)
+
+        return roll_back
 
     def sync_all(self) -> None:
         """Do what the kernel does after some time."""
@@ -254,7 +254,7 @@ class SimulatedDisk(Disk):
 
     def open(self, path: Path, mode: str) -> BinaryIO:
         if "r" not in mode and self._find(path) is None:
-            self._add(path, self.storage.new_file())
+            self._add(path, _Contents())
         file = _File(self, self._contents(path), "a" in mode)
         if "w" in mode:
             file.truncate(0)
@@ -286,7 +286,7 @@ class SimulatedDisk(Disk):
 
     def make_directory(self, path: Path) -> None:
         if not self.is_directory(path):
-            self._add(path, self.storage.new_directory())
+            self._add(path, _Directory())
 
     def names(self, directory: Path) -> list[str]:
         return sorted(self._folder(directory).entries)
@@ -305,12 +305,6 @@ class SimulatedDisk(Disk):
 
     def is_same(self, file: Path | BinaryIO, path: Path) -> bool:
         return self._contents(file) is self._find(path)
-
-    def directory_id(self, path: Path) -> str:
-        return str(self._folder(path).number)
-
-    def changed_ns(self, path: Path) -> int:
-        return self._contents(path).number
 
     def temporary_path(self, path: Path) -> Path:
         return temporary_path(path, self._pid)

@@ -9,7 +9,7 @@ docs/specification/synchronous.md has the whole protocol, and docs/specification
     what happens in which order?     machine.py, effects.py           driver.py
     who is a member, who leads?      in_sync_set.py                   driver.py
     which version is decided?        voting.py                        driver.py
-    is this still the same data?     identity.py                      state_file.py
+    has a start lost writes?         identity.py                      state_file.py
     whose data may a member copy?    machine.py, handshake.py         handshake.py
     when may output leave?           held_replies.py                  output_commit.py
     what have the members stored?    acknowledgements.py              output_commit.py, leases.py

@@ -3,6 +3,7 @@
 start()            the data is loaded
 advance()          time has passed, or a setting or the role has changed
 receive_report()   a sentinel has reported
+report_watermark() time has passed, or the node ends
 promote()          a command wants this replica to be the primary
 
 Each effect is complete before the next one begins: machine/machine.py explains their order. While the node loads data
@@ -26,7 +27,7 @@ from trivet_node.server.failover import failover, recovery, roles
 from trivet_node.server.persistence import full_disk
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
-from trivet_node.server.synchronous import facts, leases, output_commit, state_file
+from trivet_node.server.synchronous import facts, leases, output_commit, state_file, timing
 from trivet_node.server.synchronous.machine import effects
 from trivet_node.server.synchronous.machine.effects import Action, Effect
 from trivet_node.server.synchronous.machine.in_sync_set import State, member_name
@@ -81,6 +82,14 @@ def receive_report(server: Server, client: Client, report: Report) -> None:
     _observe_sentinels(server)
     server.synchronous.voting.receive(client.id, report, server.stopwatch.clock.monotonic_ms())
     advance(server)
+
+
+def report_watermark(server: Server) -> None:
+    """Tell the sentinels how far the shard has come, if that has changed. Only ticks and the shutdown call this."""
+    history = server.replication.history
+    if timing.is_watermark_due(server) and (offset := server.held_replies.stored_write_end(history.last_write)) >= 0:
+        server.synchronous.note_stored(offset, history.lineage(history.offset))
+        _push_requests(server)
 
 
 def read_configuration(server: Server) -> None:

@@ -43,8 +43,9 @@ def new_handshake(server: Server) -> Handshake:
     handshake = Handshake(identity, replication_id, next_offset, purpose)
     if not purpose or purpose == TORN:
         recovery.mention_own_data(server, handshake)
+    machine = server.synchronous
     message = HandshakeMessage(
-        server.synchronous.voting.decided(), replication_id.decode(errors="replace"), next_offset
+        machine.voting.decided(), replication_id.decode(errors="replace"), next_offset, machine.in_sync.myself.node
     )
     handshake.add_exchange(encode_message(message), lambda line: check_answer(server, line, message.record))
     return handshake
@@ -74,8 +75,18 @@ def answer(server: Server, replica: Replica, text: bytes) -> bytes:
             lacks_data=is_primary and (is_behind or in_sync.state is State.FOLLOWS),
             waits=not leads and server.held_replies.is_on and not server.held_replies.is_serving,
             former_members="" if continues else machine.former_members,
+            watermark=machine.voting.watermark,
+            is_duplicate=_is_duplicate(server, replica, message.node),
         )
     )
+
+
+def _is_duplicate(server: Server, replica: Replica, node_id: str) -> bool:
+    """Return whether a replica at another address has this node ID, because someone has copied a directory."""
+    others = [one for one in server.replication.replicas.with_handshakes() if one.name() != replica.name()]
+    is_taken = any(node_id == (one.member.partition(".")[0] or one.node_id) for one in others)
+    replica.node_id = "" if is_taken else node_id
+    return is_taken and node_id != ""
 
 
 def check_answer(server: Server, line: bytes, known: Record | None) -> None:

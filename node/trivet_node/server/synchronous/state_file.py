@@ -6,11 +6,11 @@ import attrs
 
 from trivet_node.config.in_sync import sync_conflict
 from trivet_node.persistence.aof import ALWAYS, ON
+from trivet_node.persistence.aux_fields import ANNOTATED_IDS_MAX, HistoryPoint
 from trivet_node.replication.primary_link import CONNECTED
 from trivet_node.server.persistence import aof
 from trivet_node.server.state import Server
-from trivet_node.server.synchronous.machine import identity
-from trivet_node.server.synchronous.machine.identity import LoadedData, SavedState, encode_state, parse_state
+from trivet_node.server.synchronous.machine.identity import SavedState, Start, encode_state, parse_state
 from trivet_wire.host.steps import declare_step
 
 _SAVED: Final = declare_step("sync: a node has saved its state file")
@@ -20,14 +20,13 @@ _BEYOND_ALL_OFFSETS: Final = 1 << 62
 
 @attrs.frozen
 class LoadedFiles:
-    """What a start knows about the append-only file. `offset` is the last one that it names, or 0."""
+    """What a start knows about the append-only file. `point` is the last one that it names."""
 
     exist: bool
     was_edited: bool
     was_repaired: bool
-    offset: int
-    continues_empty_start: bool
-    was_torn: bool = False
+    was_torn: bool
+    point: HistoryPoint | None
 
 
 def peek(server: Server) -> SavedState:
@@ -48,33 +47,37 @@ def restore(server: Server, files: LoadedFiles) -> None:
     conflict = sync_conflict(server.config)
     if conflict and saved.node_id in saved.member_nodes():
         raise ValueError(f"this node is in the in-sync set, and {conflict}")
-    history = server.replication.history
-    history_id = "" if server.replication.backlog is None else history.resume_id().decode()
-    has_data = files.exist and (history_id != "" or server.keyspace.size() > 0 or saved.offset == 0)
-    offset = history.offset if history_id else files.offset
-    may_be_overwritten = saved.stamp != "" and not host.has_stamp(saved.stamp)
-    findings = files.was_edited, files.was_repaired, may_be_overwritten, files.was_torn
-    loaded = LoadedData(has_data, host.boot_id(), host.files_id(), history_id, offset, *findings)
-    myself, reason = identity.member_after_start(saved, loaded, server.random)
-    if files.was_edited or files.was_repaired or (files.was_torn and reason):
+    start = _collect(server, saved, files)
+    machine = server.synchronous
+    reason = machine.restore(start)
+    if reason:
+        server.log.warning(reason)
+    myself, history = machine.in_sync.myself, server.replication.history
+    has_history = server.replication.backlog is not None
+    offset = history.offset if has_history or myself.node != saved.node_id else saved.offset
+    machine.in_sync.loaded_offset = _BEYOND_ALL_OFFSETS if machine.is_edited else offset
+    if files.was_edited or files.was_repaired or (files.was_torn and myself.data_id != saved.data_id):
         # The next start no longer sees what has happened to the files.
-        host.store(
-            encode_state(attrs.evolve(saved, node_id=myself.node, data_id=myself.data_id, offset=0, history_id=""))
-        )
-    elif saved.history_id and myself.node == saved.node_id:
-        # The append-only file is about to get a new replication ID. After a crash, it would count as replaced.
-        host.store(encode_state(attrs.evolve(saved, history_id="")))
-    if reason and saved.member_nodes():
-        server.log.warning(f"This node is no member of the in-sync set: {reason}")
-    loaded_offset = history.offset if history_id or myself.node != saved.node_id else saved.offset
-    if files.was_edited and not reason:
-        loaded_offset = _BEYOND_ALL_OFFSETS
-    if not history_id:
-        # Data without a history counts from 0 again. Without a boot ID, the next save() writes the file.
-        saved = attrs.evolve(saved, offset=0, boot_id="", is_durable=False)
-    server.synchronous.restore(saved, myself, loaded_offset)
-    if may_be_overwritten and reason:
-        server.synchronous.in_sync.note_overwritten_files()
+        saved = attrs.evolve(saved, node_id=myself.node, data_id=myself.data_id, is_edited=machine.is_edited)
+        saved = attrs.evolve(saved, offset=0, history_id="")
+        host.store(encode_state(saved))
+    # Data without a history count from 0 again. Without a boot ID, the next save() writes the file.
+    machine.saved(saved if has_history else attrs.evolve(saved, offset=0, boot_id="", is_durable=False))
+
+
+def _collect(server: Server, saved: SavedState, files: LoadedFiles) -> Start:
+    point = files.point
+    ends = [] if point is None else [*point.earlier_ids, (point.replication_id, point.offset + 1)]
+    return Start(
+        saved,
+        server.drivers.in_sync.boot_id(),
+        has_files=files.exist,
+        reached={name.decode(errors="replace"): min(end, ends[-1][1]) - 1 for name, end in ends},
+        may_lack_ids=len(ends) > ANNOTATED_IDS_MAX,
+        was_edited=files.was_edited or (saved.is_edited and files.exist and not files.was_repaired),
+        was_repaired=files.was_repaired,
+        was_torn=files.was_torn,
+    )
 
 
 def save(server: Server, *, is_final: bool = False, expects_snapshot: bool = False) -> None:
@@ -89,19 +92,14 @@ def save(server: Server, *, is_final: bool = False, expects_snapshot: bool = Fal
         wanted,
         # A failed sync can lose the same writes as a power failure.
         boot_id="" if server.aof.has_gap() else file.boot_id(),
-        files_id=file.files_id(),
         is_durable=is_final or (config.appendfsync == ALWAYS and not config.no_appendfsync_on_rewrite),
         offset=0 if before is None or expects_snapshot or before.node_id != wanted.node_id else before.offset,
-        stamp="" if before is None else before.stamp,
     )
     if wanted == before and not is_final:
         machine.saved(before)
         return
     wanted = _with_synced_data(server, wanted, is_final)
     try:
-        # With a new stamp, the next start would no longer doubt the files.
-        if machine.in_sync.overwritten_in is None:
-            wanted = attrs.evolve(wanted, stamp=file.stamp(wanted.stamp, is_final=is_final))
         file.store(encode_state(wanted))
     except OSError as error:
         if not machine.save_error:

@@ -13,9 +13,20 @@ def is_step_due(server: Server) -> bool:
     return server.synchronous.settled_at != server.changes.count or server.held_replies.longest_silence_ms() > 0
 
 
+def is_watermark_due(server: Server) -> bool:
+    """Return whether this node is a serving primary whose watermark lacks its version or its latest write."""
+    record, known = server.synchronous.in_sync.configuration, server.synchronous.voting.watermark
+    if not server.held_replies.is_serving or record is None or not record.members:
+        return False
+    history = server.replication.history
+    is_current = known is not None and history.id.decode() in known.history_ids
+    return known is None or not is_current or (known.version, known.offset) != (record.version, history.last_write)
+
+
 def needs_ticks(server: Server) -> bool:
     """Return whether the mode is on, and has work that cannot wait for the rare ticks of an idle node."""
     held = server.held_replies
     if not held.is_on and server.config.replication_mode != "sync":
         return False
-    return held.acknowledgements.are_leases_wanted(held.now_ms) or is_step_due(server) or server.shutdown.is_waiting()
+    is_due = is_step_due(server) or is_watermark_due(server)
+    return is_due or held.acknowledgements.are_leases_wanted(held.now_ms) or server.shutdown.is_waiting()

@@ -58,6 +58,7 @@ _WEIGHTS: Final[dict[Effect, tuple[int, int]]] = {
     stored_files.flipped_bit: (2, 0),
     stored_files.cut_end: (2, 0),
     stored_files.older_copy: (2, 0),
+    stored_files.rolled_back_disk: (3, 0),
     stored_files.old_append_only_file: (2, 0),
     wrong_starts.second_node: (1, 0),
     wrong_starts.dropped_append_only_file: (1, 0),

@@ -8,8 +8,10 @@ import attrs
 
 from trivet_deploy.internal.selftest.seeds import day, faults, much_data
 from trivet_deploy.internal.selftest.seeds.strike import Strike
-from trivet_deploy.servers.simulated_host.servers import SimulatedNode
+from trivet_deploy.servers.simulated_host.servers import SENTINEL_FILE, SimulatedNode
 from trivet_node.persistence.aof_manifest import decode_manifest
+from trivet_wire.json_messages import convert, load_checked
+from trivet_wire.record.messages import Watermark
 
 _DIRECTORY: Final = "appendonlydir"
 _ADVICE_READ_MS: Final = 4
@@ -80,6 +82,34 @@ def older_copy(strike: Strike) -> bool:
     world = strike.system.world
     told = len(world.timeline)
     return strike.lasts("is killed, and gets an older copy of its files", start, node)
+
+
+def rolled_back_disk(strike: Strike) -> bool:
+    """The whole shard goes down. One node's volume is restored from a snapshot, and that node may start first."""
+    node, scene = strike.node, strike.scene
+    record = node.server.synchronous.in_sync.configuration if node.is_ready else None
+    if record is None or not strike.peers or not scene.promise.holds:
+        return False
+    roll_back, offset = node.storage.snapshot(), node.server.replication.history.offset
+
+    def restore() -> None:
+        # Nobody can notice a rollback that loses only the writes which the voters have not saved yet.
+        files = [each.storage.files().get(f"{SENTINEL_FILE}.watermarks", b"{}") for each in strike.system.sentinels]
+        marks = [convert(load_checked(each), dict[str, Watermark]).get(record.id) for each in files]
+        is_known = all(mark is not None and mark.offset > offset for mark in marks)
+        if not is_known or scene.operator.running or not _stop_for_damage(strike):
+            return
+        node.lose_power()
+        roll_back()
+        strike.lasts("loses power, and its disk is rolled back", node.start, node)
+        for peer in strike.peers:
+            if peer.is_up:
+                peer.kill()
+                strike.lasts("is killed", peer.start, peer)
+
+    strike.tell("has a snapshot of its disk taken", node)
+    strike.later(strike.random.randint(700, 2000), restore)
+    return True
 
 
 def old_append_only_file(strike: Strike) -> bool:

@@ -8,7 +8,7 @@ import json
 import attrs
 
 from trivet_wire.json_messages import convert, load
-from trivet_wire.record.messages import Record, encode, parse_record
+from trivet_wire.record.messages import Record, Watermark, encode, parse_record
 
 
 @attrs.frozen
@@ -19,6 +19,8 @@ class HandshakeMessage:
     # From the replica: its arguments of PSYNC.
     history_id: str = "?"
     next_offset: int = -1
+    # From the replica: its node ID.
+    node: str = ""
     # From the primary: it serves as the primary of `record`; it needs no snapshot to continue the replica's data; it
     # asks the replica to take over; it may lack acknowledged writes; it has the role, but does not serve.
     leads: bool = False
@@ -28,6 +30,9 @@ class HandshakeMessage:
     waits: bool = False
     # From the primary, before a snapshot: SyncMachine.former_members.
     former_members: str = ""
+    # From the primary: the latest one that it knows; another replica has the same node ID.
+    watermark: Watermark | None = None
+    is_duplicate: bool = False
 
 
 def encode_message(message: HandshakeMessage) -> bytes:
@@ -39,5 +44,6 @@ def parse_message(text: bytes) -> HandshakeMessage:
     """Raises ValueError. Unknown fields are ignored."""
     fields = load(text)
     record = convert(fields.pop("record", None), str)
-    message = convert(fields, HandshakeMessage, optional=("record",))
+    # Release 0.11 lacks the last three.
+    message = convert(fields, HandshakeMessage, optional=("record", "node", "watermark", "is_duplicate"))
     return attrs.evolve(message, record=parse_record(record) if record else None)

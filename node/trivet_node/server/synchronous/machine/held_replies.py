@@ -107,6 +107,8 @@ class HeldReplies:
         self._offset: int = 0
         self._stored_write: i64 = -1
         self._shown_offset: int = 0
+        # The position for which stored_write_end() waits.
+        self._mark: tuple[int, int] = (_LATER_WRITE, -1)
         # The clients from which the shell reads nothing, because too much is held.
         self.throttled: dict[Client, None] = {}
         self._lookups: i64 = 0
@@ -130,6 +132,7 @@ class HeldReplies:
         assert self.is_on
         if not self.is_serving:
             self.is_serving = True
+            self._mark = (_LATER_WRITE, -1)
             self.acknowledgements.end_leases()
             # The members may lack what this node had before it began to serve.
             self.recent.note(None)
@@ -258,6 +261,18 @@ class HeldReplies:
         """Return whether a replica has granted a lease, and has stored every write that a client may have seen."""
         progress = self.acknowledgements.progress[member]
         return progress.lease_end_ms >= 0 and progress.offset >= self._shown_offset
+
+    def stored_write_end(self, last_write: int) -> int:
+        """Take the offset at which the latest write ends. Return it if this node and all members have stored it.
+
+        Otherwise return that of an earlier call if they have stored that since, or else -1.
+        """
+        marks = [self._mark, (int(self._write), last_write)] if last_write <= self._offset else [self._mark]
+        stored = self.acknowledgements.stored_offset(last_write)
+        ends = [offset for write, offset in marks if write <= self._stored_write and offset <= stored]
+        if ends or self._mark[0] == _LATER_WRITE:
+            self._mark = marks[-1]
+        return max(ends, default=-1)
 
     def waiting_ms(self) -> int:
         """Return for how long the oldest output has been held."""

@@ -95,8 +95,6 @@ class InSyncSet:
         self.proposal: Record | None = None
         # The offset of the data that the node has loaded at its start.
         self.loaded_offset = 0
-        # Until the node is a member again: the configuration in its state file, if that may be an older copy.
-        self.overwritten_in: Record | None = None
         # The node at the other end of this replica's link, if it has answered as the configured primary.
         self._source: Member | None = None
         self._joining: list[Member] = []
@@ -144,20 +142,16 @@ class InSyncSet:
     def has_source(self) -> bool:
         return self._source is not None
 
-    def restore(self, myself: Member, configuration: Record | None, loaded_offset: int, is_candidate: bool) -> None:
-        self.myself, self.configuration, self.loaded_offset = myself, configuration, loaded_offset
+    def restore(self, myself: Member, configuration: Record | None, is_candidate: bool) -> None:
+        self.myself, self.configuration = myself, configuration
         if is_candidate:
             self.request_promotion()
-
-    def note_overwritten_files(self) -> None:
-        """Call this after restore(), if an older copy may have replaced the node's files."""
-        self.overwritten_in = self.configuration
 
     def rename(self, myself: Member) -> None:
         self.myself = myself
 
     def leave(self, myself: Member) -> None:
-        """Go to another shard, under a name that the configuration does not have."""
+        """Take a name that the configuration does not have, and drop what was proposed under the old one."""
         self.myself, self.proposal = myself, None
 
     def set_source(self, source: Member | None) -> None:
@@ -175,7 +169,6 @@ class InSyncSet:
         if (self._had_role or self.state is State.LEADS) and not facts.is_primary:
             self._is_confirmed = False
         self._had_role = facts.is_primary
-        self._check_overwritten_files()
         decided, earlier = self.configuration, self.proposal
         if decided is None or not decided.members:
             self._begin(facts)
@@ -186,15 +179,6 @@ class InSyncSet:
         if self.proposal != earlier:
             assert self.proposal is not None, "compare: a proposal stands until the next version is decided"
             self._assert_permitted(self.proposal)
-
-    def _check_overwritten_files(self) -> None:
-        """The only member has nobody to compare its offset with. But older files also miss the later versions."""
-        is_alone = [one.node for one in self.members()] == [self.myself.node]
-        if self.is_member():
-            self.overwritten_in = None
-        elif is_alone and self.overwritten_in not in (None, self.configuration):
-            # The data ID is new and random, so no version lists a node of that name.
-            self.myself = attrs.evolve(self.myself, node=self.myself.data_id)
 
     def _assert_permitted(self, proposal: Record) -> None:
         """Assert the rules for a new proposal."""

@@ -39,7 +39,7 @@ from trivet_node.server.synchronous.machine.effects import (
     TakeRole,
 )
 from trivet_node.server.synchronous.machine.handshake import HandshakeMessage
-from trivet_node.server.synchronous.machine.identity import SavedState, new_member
+from trivet_node.server.synchronous.machine.identity import Change, SavedState, Start, judge, new_member
 from trivet_node.server.synchronous.machine.in_sync_set import (
     Facts,
     InSyncSet,
@@ -50,7 +50,8 @@ from trivet_node.server.synchronous.machine.in_sync_set import (
 )
 from trivet_node.server.synchronous.machine.voting import Voting
 from trivet_wire.host.steps import declare_step
-from trivet_wire.record.messages import Member, Record
+from trivet_wire.lineage import Lineage
+from trivet_wire.record.messages import Member, Record, Watermark, members_of, version_of
 
 # While a member may connect again, the primary checks this often whether replies wait for it.
 _RECONNECT_POLL_MS: Final = 10
@@ -80,6 +81,11 @@ class SyncMachine:
         # The content of the state file; None if there is none.
         self.saved_state: SavedState | None = None
         self.save_error = ""
+        # See SavedState.
+        self.is_edited = False
+        # What the start has found, until the node has compared that with its shard; and the IDs that it has changed.
+        self._start: Start | None = None
+        self._change = Change.NONE
         # On a primary: the IDs of the nodes whose acknowledged writes it certainly has, with spaces between them.
         self.former_members = ""
         # On a replica: in the latest handshake, the primary has named this node among its `former_members`.
@@ -105,14 +111,48 @@ class SyncMachine:
         # The count of the node's changes at the last step, if that has left nothing to wait for. Otherwise -1.
         self.settled_at = -1
 
-    def restore(self, saved: SavedState, myself: Member, loaded_offset: int) -> None:
-        """Go on from the state file."""
-        self.in_sync.restore(myself, saved.record, loaded_offset, saved.is_candidate)
-        self.saved_state = saved
-        self._shard_id = saved.shard_id
+    def restore(self, start: Start) -> str:
+        """Go on from the state file. Return a warning for the log, or an empty text."""
+        saved = start.saved
+        self.in_sync.restore(Member(saved.node_id, saved.data_id), saved.record, saved.is_candidate)
+        self.saved_state, self._shard_id, self._start = saved, saved.shard_id, start
         told = self.voting.decided()
-        self.voting.proposer.reset(saved.record)
-        self.voting.learn(told)
+        if saved.record is not None or told is None:
+            self.voting.reset(saved.record)
+            self.voting.learn(told)
+        warning = self._judge(start)
+        self.is_edited = start.was_edited and self._change is Change.NONE
+        return warning
+
+    def _judge(self, start: Start) -> str:
+        """Take the new IDs that identity.py demands. Return a warning if this costs the node its membership."""
+        in_sync, record = self.in_sync, self.voting.decided()
+        change, reason = judge(start, record, self.voting.watermark)
+        if change <= self._change:
+            return ""
+        fresh, is_listed = new_member(self._random), any(one.node == in_sync.myself.node for one in members_of(record))
+        in_sync.leave(fresh if change is Change.BOTH_IDS else Member(in_sync.myself.node, fresh.data_id))
+        self._change = change
+        return f"This node is no member of the in-sync set: {reason}" if is_listed else ""
+
+    def _compare_with_shard(self) -> str:
+        """Judge the start by what the node knows now. Return a warning for the log, or an empty text."""
+        start, record, myself = self._start, self.voting.decided(), self.in_sync.myself
+        warning = self._judge(start) if start is not None and start.saved.node_id == myself.node else ""
+        # A copy of the primary's directory has its IDs, and must not resume while the primary works.
+        if record is not None and record.members and self.voting.has_majority(as_primary=record.primary == myself):
+            self._start = None
+        return warning
+
+    def note_stored(self, offset: int, lineage: Lineage) -> None:
+        """Take the end of a write that this serving primary and all members have stored.
+
+        Other offsets are no watermarks, because the files of members may lack the end of the stream after a write.
+        """
+        # A member has the current ID. A copy of its files from before an idle restart has the oldest one.
+        names = [name for name, end in lineage if end >= offset]
+        ids = tuple(dict.fromkeys((names[0], names[-1])))
+        self.voting.raise_watermark(Watermark(version_of(self.in_sync.configuration), offset, ids))
 
     def start(self, now_ms: int, *, has_files: bool = True) -> None:
         """Begin after the data is loaded."""
@@ -182,7 +222,11 @@ class SyncMachine:
         is_other = known is not None and (told is None or told.id != known.id)
         if is_other and not (is_gone or answer.waits or self.in_sync.is_listed()):
             self._leave_shard()
-        self.voting.learn(told)
+        self.voting.learn(told, answer.watermark)
+        is_copy = answer.is_duplicate or (told is not None and told.primary == self.in_sync.myself)
+        if is_copy and answer.leads and told == self.voting.decided():
+            # Another running node has these IDs. If both kept them, one would acknowledge writes for the other.
+            self.in_sync.leave(new_member(self._random))
 
     def choose_source(self, answer: HandshakeMessage, is_gone: bool, may_take_over: bool) -> str:
         """Decide whether to copy the node that has answered the handshake. Return why not; empty if it may.
@@ -208,7 +252,7 @@ class SyncMachine:
         in_sync = self.in_sync
         if answer.record == configuration and answer.leads:
             in_sync.set_source(configuration.primary)
-            self._has_followed = True
+            self._has_followed, self._start = True, None
             self.source_has_all_acknowledged = in_sync.myself.node in answer.former_members.split()
         elif in_sync.is_listed() or answer.waits or answer.leads:
             # A later version may have overtaken the answer. On this link, the replica could then never become a member.
@@ -222,10 +266,13 @@ class SyncMachine:
         """Yield what the driver must do now, in the order that the top of this file explains."""
         in_sync = self.in_sync
         self._check_identity()
+        if warning := self._compare_with_shard():
+            yield Log("warning", warning)
         state_before, known = in_sync.state, in_sync.configuration
         in_sync.step(self._facts())
         configuration = in_sync.configuration
         self._note_takeover(known, configuration)
+        self.is_edited = self.is_edited and in_sync.state is State.PROMOTING
         yield from self._fence_and_save(configuration != known)
         if in_sync.state is not state_before:
             yield from self._change_state(state_before)
@@ -235,7 +282,7 @@ class SyncMachine:
         yield from self._treat_replies()
         if in_sync.state is not state_before and in_sync.state is State.LEADS:
             yield Reach(_PROMOTED)
-        if in_sync.proposal is not None:
+        if in_sync.proposal is not None and (self._start is None or not in_sync.members()):
             yield from self._propose(in_sync.proposal)
 
     def _note_takeover(self, before: Record | None, now: Record | None) -> None:
@@ -267,8 +314,14 @@ class SyncMachine:
     def state_to_save(self) -> SavedState:
         """Return the machine's part of the state file."""
         in_sync = self.in_sync
-        myself = in_sync.myself
-        return SavedState(myself.node, myself.data_id, in_sync.configuration, in_sync.is_candidate(), self._shard_id)
+        myself, record = in_sync.myself, in_sync.configuration
+        compares_from = version_of(record) + (not in_sync.is_member())
+        if self._start is not None:
+            compares_from = self._start.saved.compares_from
+        is_candidate = in_sync.is_candidate()
+        return SavedState(
+            myself.node, myself.data_id, record, is_candidate, self._shard_id, compares_from, self.is_edited
+        )
 
     def wait_reason(self, node: NodeFacts, is_linked: bool) -> str:
         """Return for what this node waits; empty if it leads, or follows the primary over a link that is up."""
@@ -297,12 +350,25 @@ class SyncMachine:
             self._leave_shard()
         if node.has_diverged and not self._has_diverged:
             in_sync.rename(new_member(self._random))
+        if self._is_replaced_by_copy():
+            in_sync.leave(new_member(self._random))
         self._shard_id, self._has_diverged = node.shard_id, node.has_diverged
         if in_sync.state is not State.LEADS:
             in_sync.rename(attrs.evolve(in_sync.myself, address=node.address))
 
+    def _is_replaced_by_copy(self) -> bool:
+        """Return whether a copy of this primary's directory has resumed elsewhere, while no voter reached this node.
+
+        Other servers keep the primary only in two kinds of versions: the return of a member, and a reset of the voters.
+        """
+        in_sync, known, decided = self.in_sync, self.in_sync.configuration, self.voting.decided()
+        if in_sync.state is not State.LEADS or known is None or decided is None or decided in (known, in_sync.proposal):
+            return False
+        is_explained = decided.voters != known.voters or any(map(has_returned, decided.members))
+        return decided.primary == in_sync.myself and not is_explained
+
     def _leave_shard(self) -> None:
-        self.voting.proposer.reset(None)
+        self.voting.reset(None)
         self.in_sync.leave(new_member(self._random))
 
     def _facts(self) -> Facts:

@@ -12,7 +12,17 @@ from typing import Final, NamedTuple
 
 import attrs
 
-from trivet_wire.record.messages import VOTERS_MIN, Member, Record, Report, Request, sentinel_id, version_of
+from trivet_wire.record.messages import (
+    VOTERS_MIN,
+    Member,
+    Record,
+    Report,
+    Request,
+    Watermark,
+    later,
+    sentinel_id,
+    version_of,
+)
 from trivet_wire.record.proposer import Proposer
 
 # For how long the first version waits for sentinels that the others name. Those of Redis never report.
@@ -28,6 +38,9 @@ class Push(NamedTuple):
 class Voting:
     def __init__(self, run_id: str, random: Random) -> None:
         self.proposer = Proposer(run_id, random)
+        # The latest one of this shard that the node knows.
+        self.watermark: Watermark | None = None
+        self._run_id = run_id
         # By the client's ID and the group's name. A node that has moved is in two groups for a while.
         self._reports: dict[tuple[int, str], Report] = {}
         self._shard_id = ""
@@ -50,15 +63,30 @@ class Voting:
             return
         before = self.decided()
         self.proposer.receive(report, now_ms)
+        self.watermark = later(report.watermark, self.watermark)
         if self.decided() is not before:
             self._push_to_all(Request(self.decided()))
-        elif version_of(report.vote.decided) < version_of(before):
-            self._pushes.append(Push(client_id, report.group, Request(before)))
+        elif version_of(report.vote.decided) < version_of(before) or report.watermark != self.watermark:
+            self._pushes.append(Push(client_id, report.group, Request(before, watermark=self.watermark)))
 
-    def learn(self, configuration: Record | None) -> None:
-        """Take a decided version from another source than a sentinel."""
+    def reset(self, configuration: Record | None) -> None:
+        """Go on from `configuration`: after a start, or in another shard."""
+        if configuration is None or not self.proposer.concerns(configuration):
+            self.watermark = None
+        self.proposer.reset(configuration)
+
+    def raise_watermark(self, watermark: Watermark) -> None:
+        """Have the sentinels remember a watermark of this primary."""
+        if watermark != self.watermark:
+            self.watermark = later(self.watermark, watermark)
+            self._push_to_all(Request(self.decided(), watermark=self.watermark))
+
+    def learn(self, configuration: Record | None, watermark: Watermark | None = None) -> None:
+        """Take a decided version, and a watermark of its record, from another source than a sentinel."""
         before = self.decided()
         self.proposer.learn(configuration)
+        if configuration is not None and self.proposer.concerns(configuration):
+            self.watermark = later(watermark, self.watermark)
         if self.decided() is not before:
             self._push_to_all(Request(configuration))
 
@@ -97,10 +125,12 @@ class Voting:
         """Return the latest report of each connected sentinel about this shard."""
         return list({sentinel_id(report.voter): report for report in self._connections().values()}.values())
 
-    def has_majority(self) -> bool:
+    def has_majority(self, *, as_primary: bool = False) -> bool:
+        """With `as_primary`, voters do not count if they see another process work as the record's primary."""
         decided = self.decided()
         voters = () if decided is None else decided.voters
-        return 2 * sum(report.voter in voters for report in self.reports()) > len(voters)
+        reports = [one for one in self.reports() if not as_primary or one.working_primary in ("", self._run_id)]
+        return 2 * sum(report.voter in voters for report in reports) > len(voters)
 
     def first_obstacle(self, now_ms: int) -> str:
         """Return why the sentinels cannot keep a first version now; empty if they can."""

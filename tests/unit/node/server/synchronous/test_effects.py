@@ -19,7 +19,7 @@ from trivet_node.server.synchronous.machine.effects import (
     TakeRole,
 )
 from trivet_node.server.synchronous.machine.handshake import HandshakeMessage
-from trivet_node.server.synchronous.machine.identity import SavedState
+from trivet_node.server.synchronous.machine.identity import SavedState, Start
 from trivet_node.server.synchronous.machine.in_sync_set import Peer, State, member_name
 from trivet_node.server.synchronous.machine.machine import SyncMachine
 from trivet_wire.record.messages import Member, Record, Report, Vote
@@ -40,7 +40,7 @@ class Node:
     def __init__(self, myself, record=None, **facts):
         self.machine = SyncMachine("run", Random(1))
         self.in_sync, self.voting = self.machine.in_sync, self.machine.voting
-        self.machine.restore(SavedState(myself.node, myself.data_id, record), myself, 0)
+        self.machine.restore(Start(SavedState(myself.node, myself.data_id, record, is_durable=True)))
         self.machine.start(0)
         self.can_save = self.can_fsync = True
         usual = NodeFacts(
@@ -386,7 +386,7 @@ def test_a_successor_vouches_for_nobody_once_writes_can_be_acknowledged_without_
 
 def test_a_successor_that_has_only_its_files_vouches_for_nobody():
     """Someone may have cut off their end while it was stopped."""
-    node = Node(B, BOTH)
+    node = Node(B, BOTH).meet_sentinels()
     assert serves(node.take_over())
     assert node.machine.former_members == ""
 
@@ -601,7 +601,7 @@ def test_a_simulation_can_aim_at_each_change_of_the_members_on_the_primary():
 
 def test_a_restarted_primary_whose_earlier_proposal_wins_proposes_again():
     """P6."""
-    node = Node(A, BOTH)
+    node = Node(A, BOTH).meet_sentinels()
     node.step()
     assert "a new primary waits for its leases to end" not in steps(node.learn(BOTH.successor(A, (A, B, C))))
     assert (node.in_sync.state, node.proposal().members) == (State.PROMOTING, (A, B, C))

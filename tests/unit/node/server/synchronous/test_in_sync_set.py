@@ -1,24 +1,13 @@
-"""The rules of the in-sync set, and of a node's identity after a start."""
-
-from random import Random
+"""The rules of the in-sync set."""
 
 import attrs
 import pytest
 
-from trivet_node.server.synchronous.machine.identity import (
-    LoadedData,
-    SavedState,
-    encode_state,
-    member_after_start,
-    parse_state,
-)
 from trivet_node.server.synchronous.machine.in_sync_set import Facts, InSyncSet, Peer, State
 from trivet_wire.record.messages import Member, Record
 
 A, B, C = (Member(name, "1") for name in "abc")
 BOTH = Record("id", 5, A, (A, B), ("x", "y", "z"))
-SAVED = SavedState("a", "1", BOTH, boot_id="boot", files_id="files", offset=100)
-LOADED = LoadedData(True, "boot", "files", "history", 120)
 
 
 def step(machine, record=None, **facts):
@@ -106,39 +95,3 @@ def test_the_longest_history_wins_when_all_members_have_returned(offset, winner)
     assert step(InSyncSet(Member("empty", "1")), record).proposal is None
     record = step(second, record).proposal
     assert (step(first, record).proposal or record).primary == Member(winner, "2")
-
-
-@pytest.mark.parametrize(
-    ("saved", "loaded", "keeps"),
-    [
-        ({}, {}, (True, True)),
-        ({"is_durable": True}, {"boot_id": "later"}, (True, True)),
-        ({}, {"boot_id": "later"}, (True, False)),
-        ({"boot_id": ""}, {"boot_id": ""}, (True, False)),
-        ({}, {"has_files": False}, (False, False)),
-        ({"is_durable": True}, {"boot_id": "later", "files_id": "copy"}, (False, False)),
-        ({}, {"offset": 99}, (False, False)),
-        ({"history_id": "other"}, {}, (False, False)),
-        ({"history_id": LOADED.history_id}, {}, (True, True)),
-        ({}, {"offset": 0, "history_id": ""}, (True, True)),
-        ({}, {"offset": 0, "history_id": "", "was_repaired": True}, (False, False)),
-        ({"is_durable": True}, {"was_repaired": True}, (True, False)),
-        ({"is_durable": True}, {"may_be_overwritten": True}, (True, False)),
-        ({}, {"was_edited": True, "files_id": "copy", "boot_id": "later", "offset": 0}, (True, True)),
-        ({"record": attrs.evolve(BOTH, primary=B)}, {"was_edited": True}, (False, False)),
-        ({"is_durable": True}, {"was_torn": True}, (True, False)),
-        ({"is_durable": True}, {"was_torn": True, "boot_id": "later"}, (True, True)),
-        ({"record": None}, {"was_edited": True}, (False, False)),
-    ],
-)
-def test_which_ids_a_node_keeps(saved, loaded, keeps):
-    member, _ = member_after_start(attrs.evolve(SAVED, **saved), attrs.evolve(LOADED, **loaded), Random(1))
-    assert (member.node == "a", member.data_id == "1") == keeps
-
-
-def test_the_state_file_is_read_whole_or_not_at_all():
-    text = encode_state(SAVED)
-    assert parse_state(text) == parse_state(text.replace('"stamp"', '"unknown"')) == SAVED
-    for damaged in ("[]", text.replace("100", '"100"'), text.replace("voters", "other")):
-        with pytest.raises(ValueError, match="not valid"):
-            parse_state(damaged)

@@ -21,12 +21,6 @@ class StateFile(InSyncControl):
     def boot_id(self):
         return "boot"
 
-    def files_id(self):
-        return "files"
-
-    def stamp(self, previous, *, is_final):
-        return previous
-
 
 class Shard:
     def __init__(self):

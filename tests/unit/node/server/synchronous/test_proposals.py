@@ -145,18 +145,6 @@ def test_a_node_competes_with_the_offset_that_it_has_reported_and_not_with_that_
     assert step(node, BOTH.successor(A, (returned(A, 20), returned(B, 10)))).proposal is None
 
 
-@pytest.mark.parametrize(
-    ("saved_version", "members", "is_listed"),
-    [(5, (B,), True), (4, (B,), False), (4, (B, A), True)],
-    ids=["the latest version", "an older version", "another member can compare its offset"],
-)
-def test_overwritten_files_of_the_only_member_count_only_with_the_latest_version(saved_version, members, is_listed):
-    decided = attrs.evolve(BOTH, primary=B, members=members)
-    node = InSyncSet(FORMER_B)
-    node.overwritten_in = attrs.evolve(decided, version=saved_version)
-    assert step(node, decided).is_listed() == is_listed
-
-
 def test_an_assertion_stops_a_primary_that_would_not_begin_alone():
     with pytest.raises(AssertionError, match="begins alone"):
         step(InSyncSet(A), ENDED, first=ENDED.successor(A, (A, B)))

@@ -174,12 +174,6 @@ class DirectoryDisk(SystemDisk):
     def matching(self, pattern: str) -> list[str]:
         return super().matching(str(self._at(pattern)))
 
-    def directory_id(self, path: Path) -> str:
-        return super().directory_id(self._at(path))
-
-    def changed_ns(self, path: Path) -> int:
-        return super().changed_ns(self._at(path))
-
     def keep_permissions(self, file: BinaryIO, path: Path) -> None:
         super().keep_permissions(file, self._at(path))
 
