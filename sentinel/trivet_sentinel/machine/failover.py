@@ -323,7 +323,7 @@ def _promotion_timeout_ms(group: Group) -> int:
 def _promotion_failed(sentinel: Sentinel, group: Group, failover: Failover) -> bool:
     """Abort the failover if the replica is down, has lost data, or takes too long. Return whether that happened."""
     replica, deadline = failover.replica, failover.started_ms + _promotion_timeout_ms(group)
-    if _depends_on_offset(sentinel, group) and _has_lost_data(sentinel, group, failover):
+    if _has_lost_data(sentinel, group, failover):
         sentinel.log(f"{replica.address} has lost data since it was selected, probably in a restart")
     elif not detection.is_unresponsive(sentinel, group, replica) and not sentinel.is_due(deadline):
         return False
@@ -336,6 +336,10 @@ def _has_lost_data(sentinel: Sentinel, group: Group, failover: Failover) -> bool
     replica = failover.replica
     if replica.role != "slave":
         return False
+    if (present := record.active(sentinel, group)) is not None:
+        # Such a node refuses its promotion. But after it has joined again, it would replace a primary that works.
+        is_member = replica.member in present.members or record.may_have_joined(sentinel, group, replica)
+        return replica.member.node != "" and not is_member
     is_worse = copies.judge(sentinel, group, replica) > max(failover.selected_copy, Copy.BEHIND)
     return is_worse or replica.offset < failover.selected_offset or shards.belongs_elsewhere(sentinel, group, replica)
 

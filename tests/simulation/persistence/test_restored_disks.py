@@ -134,6 +134,33 @@ def test_a_restored_replica_learns_from_its_primary_that_it_is_behind(simulate):
     assert identity(replica).node != before.node
 
 
+def test_a_replica_that_returns_with_new_ids_takes_the_place_of_its_former_self(simulate):
+    system = simulate(DURABLE)
+    primary, replica = system.nodes
+    roll_back = with_snapshot(system, replica)
+    stop(system)
+    roll_back()
+    sizes = set()
+    primary.watchers.append(lambda: sizes.add(len(primary.server.synchronous.in_sync.members())))
+    start(system)
+    assert max(sizes) == 2
+
+
+def test_a_sentinel_gives_up_the_promotion_of_a_replica_that_returns_restored(simulate):
+    system = simulate(DURABLE)
+    primary, replica = system.nodes
+    roll_back = with_snapshot(system, replica)
+    replica.pause()
+    primary.kill()
+    system.expect(lambda: any(logged_at(each, "+selected-slave") for each in system.sentinels), "a selection")
+    system.expect(lambda: any(logged_at(each, "+elected-leader") for each in system.sentinels), "an election")
+    replica.kill()
+    roll_back()
+    start(system)
+    system.world.run(3000)
+    assert primary_of(system) is primary
+
+
 def test_a_replica_that_is_restored_to_before_a_declared_edit_does_not_undo_it(simulate):
     """Its offset is the greater one, because the edited data count from 0."""
     system = simulate(DURABLE)

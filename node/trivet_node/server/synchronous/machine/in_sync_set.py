@@ -240,6 +240,10 @@ class InSyncSet:
         if not facts.is_mode_on:
             return decided.successor(self.myself, ())
         silent = [peer.member for peer in facts.peers if _is_silent(peer, facts, decided)]
+        # A member that has restarted with new IDs will never answer under the old ones.
+        taken = {peer.member.address for peer in facts.peers if peer.member in self._joining}
+        away = [peer.member for peer in facts.peers if not peer.is_connected]
+        silent += [one for one in decided.members if one in away and one.address in taken]
         kept = [one for one in decided.members if one not in silent and not has_returned(one)]
         added = [peer.member for peer in facts.peers if peer.member in self._joining and peer.has_all_acknowledged]
         # A member can return at another address.
