@@ -3,15 +3,7 @@
 The contents cannot tell: an append-only file may have ended long ago, and a user may have replaced the snapshot by a
 backup. So the node keeps a note, `APPENDFILENAME.snapshot`, beside the manifest. It names the node's own snapshot, of
 which the append-only file has all writes. It also says whether the file has ended: the node has switched it off, or has
-stopped with a last snapshot. The first row that applies decides:
-
-    appendonly   the snapshot                                     the append-only file   the start
-    yes          is missing, or is the node's own                                        loads the append-only file
-    yes          began after the last change of the other file                           loads the snapshot
-    yes          is another one                                   has ended              loads the snapshot
-    yes          is another one                                   has not ended          is refused
-    no           is missing, or is the node's own                 has not ended          is refused
-    no                                                                                   loads the snapshot
+stopped with a last snapshot. choose() has the table.
 
 Redis and earlier releases leave no note. Their snapshot counts as the node's own, unless the times of the files or
 backups.py show otherwise. The times do not count for a member of an in-sync set, which cannot have run without its
@@ -21,6 +13,7 @@ append-only file, and would lose its membership with that file.
 import contextlib
 import itertools
 import json
+from enum import Enum, auto
 from pathlib import Path
 
 import attrs
@@ -53,6 +46,47 @@ class _Note:
     times_s: dict[str, list[float]] = attrs.field(factory=dict)
 
 
+class Choice(Enum):
+    SNAPSHOT = auto()
+    APPEND_ONLY_FILE = auto()
+    # The append-only file may have writes that the snapshot lacks.
+    REFUSE = auto()
+
+
+@attrs.frozen
+class Found:
+    """What a start knows about the two files."""
+
+    appendonly: bool
+    has_file: bool
+    has_snapshot: bool
+    has_note: bool
+    # The note names this snapshot, or says that the append-only file has ended.
+    is_own: bool = False
+    has_ended: bool = False
+    # backups.py shows that someone has replaced the snapshot.
+    is_backup: bool = False
+    # The snapshot began after the last change of the append-only file; or that file has commands from after it.
+    is_later: bool = False
+    is_earlier: bool = False
+    is_member: bool = False
+
+
+def choose(found: Found) -> Choice:
+    """The first row that applies decides."""
+    lacks_other_snapshot = not found.has_snapshot or found.is_own
+    has_later_writes = lacks_other_snapshot if found.has_note else found.is_earlier
+    is_unknown = not found.has_note and not found.is_backup
+    table = (
+        (not found.appendonly and found.has_file and has_later_writes and not found.has_ended, Choice.REFUSE),
+        (not found.appendonly, Choice.SNAPSHOT),
+        (not found.has_file or lacks_other_snapshot, Choice.APPEND_ONLY_FILE),
+        (is_unknown and (found.is_member or not found.is_later), Choice.APPEND_ONLY_FILE),
+        (found.is_later or found.has_ended, Choice.SNAPSHOT),
+    )
+    return next((choice for applies, choice in table if applies), Choice.REFUSE)
+
+
 class NewerFile:
     def __init__(self, host: Host, server: Server, worker: DiskWorker) -> None:
         self._worker = worker
@@ -68,48 +102,50 @@ class NewerFile:
 
     def is_snapshot(self) -> bool:
         """Return whether the start must load the snapshot. Raises AofError if it must not go on, and OSError."""
-        self._note = self._read_note()
-        if not self._config.appendonly:
-            self._check_unused_file()
-            self._end()
-            return True
-        if self._disk.claim_shared(self._folder.with_name(f"{self._folder.name}-{self._config.appendfilename}")):
+        config, folder, snapshot = self._config, self._folder, self._snapshot()
+        if config.appendonly and self._disk.claim_shared(folder.with_name(f"{folder.name}-{config.appendfilename}")):
             # The files must not be set aside, nor their note changed, while another node writes them.
             raise AofError(
                 f"Another node uses the append-only file {self._path('manifest')}. Set another dir or appenddirname."
             )
-        snapshot, note = self._snapshot(), self._note
-        if not self._files() or not self._disk.is_file(snapshot) or self._is_own():
-            return False
-        changed_s = self._changed_s([*self._files(), self._path("manifest")])
-        is_later = changed_s < min(self._disk.modified_s(snapshot), self._began_s())
-        if note is None and not backups.is_replaced(self._disk, snapshot):
-            saved = state_file.peek(self._server)
-            return is_later and saved.node_id not in saved.member_nodes()
-        if is_later or self._has_ended():
-            return True
-        raise AofError(
-            f"{snapshot} is not the snapshot that this node has saved, and the append-only file in {self._folder} "
-            f"may have writes that it lacks. No file was changed. To load the snapshot, move {self._folder.name} away. "
-            f"To load the append-only file, move {snapshot.name} away."
-        )
-
-    def _check_unused_file(self) -> None:
-        snapshot, note = self._snapshot(), self._note
-        commands = [path for path in self._files() if ".base." not in path.name and self._disk.is_file(path)]
-        has_snapshot = self._disk.is_file(snapshot)
-        if note is None:
-            commands = [path for path in commands if self._disk.size(path)]
-            is_newer = not has_snapshot or self._changed_s(commands) > self._disk.modified_s(snapshot)
-        else:
-            # Nodes with different names for their files can share a directory.
-            is_newer = self._place() in note.snapshots and (not has_snapshot or self._is_own())
-        if commands and is_newer and not self._has_ended():
+        self._note = self._read_note()
+        choice = choose(self._collect())
+        if choice is Choice.REFUSE and config.appendonly:
             raise AofError(
-                f"The append-only file in {commands[0].parent} may have writes that {snapshot} lacks, but appendonly "
-                "is off. No file was changed. To keep them, start with `appendonly yes`, and then send `CONFIG SET "
-                f"appendonly no` and `SAVE`. To drop them, move {self._name_of_files()} away."
+                f"{snapshot} is not the snapshot that this node has saved, and the append-only file in {folder} "
+                f"may have writes that it lacks. No file was changed. To load the snapshot, move {folder.name} away. "
+                f"To load the append-only file, move {snapshot.name} away."
             )
+        if choice is Choice.REFUSE:
+            name = folder.name if self._disk.is_file(self._path("manifest")) else config.appendfilename
+            raise AofError(
+                f"The append-only file in {self._files()[-1].parent} may have writes that {snapshot} lacks, but "
+                "appendonly is off. No file was changed. To keep them, start with `appendonly yes`, and then send "
+                f"`CONFIG SET appendonly no` and `SAVE`. To drop them, move {name} away."
+            )
+        if not config.appendonly:
+            self._end()
+        return choice is Choice.SNAPSHOT
+
+    def _collect(self) -> Found:
+        disk, note, files, snapshot = self._disk, self._note, self._files(), self._snapshot()
+        commands = [path for path in files if ".base." not in path.name and disk.is_file(path)]
+        written = [path for path in commands if disk.size(path)]
+        # Nodes with different names for their files can share a directory.
+        is_unused_file = bool(commands) and (note is None or self._place() in note.snapshots)
+        saved, snapshot_s = state_file.peek(self._server), self._changed_s([snapshot])
+        return Found(
+            self._config.appendonly,
+            has_file=bool(files) if self._config.appendonly else is_unused_file,
+            has_snapshot=disk.is_file(snapshot),
+            has_note=note is not None,
+            is_own=self._is_own(),
+            has_ended=note is not None and note.ended != "",
+            is_backup=backups.is_replaced(disk, snapshot),
+            is_later=self._changed_s([*files, self._path("manifest")]) < min(snapshot_s, self._began_s()),
+            is_earlier=bool(written) and (not disk.is_file(snapshot) or self._changed_s(written) > snapshot_s),
+            is_member=saved.node_id in saved.member_nodes(),
+        )
 
     def set_aside(self) -> None:
         """Move the append-only file to a new directory, once the snapshot is loaded. Raises OSError.
@@ -219,17 +255,11 @@ class NewerFile:
         snapshot = self._snapshot()
         return snapshot.name if snapshot.parent == self._folder.parent else str(snapshot)
 
-    def _has_ended(self) -> bool:
-        return self._note is not None and self._note.ended != ""
-
     def _snapshot(self) -> Path:
         return self._disk.absolute(self._config.dbfilename)
 
     def _path(self, extension: str) -> Path:
         return self._folder / f"{self._config.appendfilename}.{extension}"
-
-    def _name_of_files(self) -> str:
-        return self._folder.name if self._disk.is_file(self._path("manifest")) else self._config.appendfilename
 
     def _files(self) -> list[Path]:
         """Return the files that the manifest names, or the single file of Redis before 7.0."""
