@@ -228,6 +228,10 @@ class AofMachine:
     def written_offset(self) -> int:
         return self._file.written_offset
 
+    def offset_on_disk(self) -> int:
+        """Return the replication offset that the files on disk name. synced_offset() also counts what they omit."""
+        return self._file.synced_offset
+
     def require_syncs(self, is_required: bool) -> bool:
         """Sync each write whatever the settings say, or cease to. Return whether all stored writes are on disk."""
         if not is_required:

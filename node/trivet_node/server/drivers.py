@@ -4,6 +4,7 @@ Each interface is implemented by the object in `shell/` that does the work. Test
 bool returns whether it succeeded.
 """
 
+from collections.abc import Callable
 from typing import BinaryIO, Final, final
 
 from mypy_extensions import mypyc_attr
@@ -373,6 +374,13 @@ class InSyncControl:
     def store(self, text: str) -> None:
         """Replace the state file, and block the node until it is on disk. Raises OSError."""
         raise NotImplementedError
+
+    def start_store(self, text: str, ended: Callable[[OSError | None], None]) -> None:
+        """Replace the state file in the background, and then call `ended`."""
+        raise NotImplementedError
+
+    def finish_store(self) -> None:
+        """Block until the work of start_store() has ended, if there is any."""
 
     def boot_id(self) -> str:
         """Return a text that changes when the machine starts again; empty if the system has none."""

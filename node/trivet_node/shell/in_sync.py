@@ -1,12 +1,16 @@
 """The state file of synchronous replication, beside the directory of the append-only file."""
 
+from collections.abc import Callable
+
 from trivet_node.config.settings import Config
 from trivet_node.server.drivers import InSyncControl
+from trivet_node.shell.disk_worker import DiskWorker, Work
 from trivet_wire.host.host import Host
 
 
 class InSyncFile(InSyncControl):
-    def __init__(self, host: Host, config: Config) -> None:
+    def __init__(self, host: Host, config: Config, worker: DiskWorker) -> None:
+        self._worker = worker
         self._disk = host.disk
         self._path = host.disk.absolute(state_file_name(config))
         self._boot_id = host.boot_id()
@@ -19,6 +23,20 @@ class InSyncFile(InSyncControl):
 
     def store(self, text: str) -> None:
         self._disk.replace_file(self._path, [text.encode()])
+
+    def start_store(self, text: str, ended: Callable[[OSError | None], None]) -> None:
+        self._worker.start(self._storing(text, ended))
+
+    def _storing(self, text: str, ended: Callable[[OSError | None], None]) -> Work:
+        try:
+            yield lambda: self.store(text)
+        except OSError as error:
+            ended(error)
+        else:
+            ended(None)
+
+    def finish_store(self) -> None:
+        self._worker.finish()
 
     def boot_id(self) -> str:
         return self._boot_id

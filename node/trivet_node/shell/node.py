@@ -17,6 +17,7 @@ from trivet_node.shell.background import BackgroundWork
 from trivet_node.shell.cluster_bus import ClusterBus, join_cluster, open_bus_listeners
 from trivet_node.shell.config import NodeConfig
 from trivet_node.shell.cron import Cron
+from trivet_node.shell.disk_worker import DiskWorker
 from trivet_node.shell.duty_tasks import BusTasks, run_cron
 from trivet_node.shell.in_sync import InSyncFile
 from trivet_node.shell.migrate import MigrateConnections
@@ -63,7 +64,7 @@ class Node:
         drivers.snapshots = self._snapshots = Snapshots(host, server, reactor, saver, tls)
         drivers.aof = self._aof = AofFiles(host, server, reactor, saver)
         drivers.primary_link = self._primary_link = PrimaryLink(host, engine, reactor, tls)
-        drivers.in_sync = InSyncFile(host, config)
+        drivers.in_sync = InSyncFile(host, config, DiskWorker(host, reactor))
         drivers.migrate = self._migrate = MigrateConnections(host, tls)
         drivers.slot_migration = self._slot_migration = SlotMigrations(host, server, reactor, tls, background)
         drivers.cron = self._cron = Cron(process, engine, reactor, self._migrate, background, tls=tls.contexts)

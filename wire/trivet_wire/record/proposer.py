@@ -41,6 +41,10 @@ class Proposer:
     def is_busy(self) -> bool:
         return self.proposal is not None or self._is_reading
 
+    def has_promises(self) -> bool:
+        """Return whether the next request asks the voters to accept a proposal."""
+        return self._request is not None and self._request.proposal is not None
+
     def propose(self, proposal: Record) -> None:
         """Try to decide the next version. If this replaces a proposal, the earlier one can still win."""
         assert proposal.version == version_of(self.record) + 1, "a proposal is based on the latest known version"

@@ -94,6 +94,8 @@ class SimulatedHost(Host):
         self._blocked: greenlet | None = None
         self._readings = 0
         self._works_beside = False
+        # The number of slow fsyncs in the latest work of a thread or a child process.
+        self._syncs_beside = 0
         # The start of the last load that has taken its time.
         self._slowed_load_ms: int | None = None
 
@@ -175,7 +177,9 @@ class SimulatedHost(Host):
     def _spend_on_disk(self, duration_ms: float) -> None:
         if not self.is_alive:
             raise Killed
-        if duration_ms and not self._works_beside:
+        if duration_ms and self._works_beside:
+            self._syncs_beside += 1
+        elif duration_ms:
             self.is_stalled = duration_ms > _SLOW_MS
             self.block(self._wait_for_sync_s(duration_ms))
             self.is_stalled = False
@@ -195,7 +199,7 @@ class SimulatedHost(Host):
     @contextlib.contextmanager
     def _beside(self) -> Iterator[None]:
         """A thread or a child process works on the disk. The time for that has passed already."""
-        self._works_beside = True
+        self._works_beside, self._syncs_beside = True, 0
         try:
             yield
         finally:
@@ -392,6 +396,13 @@ class _DiskThread(Flag):
                 work()
         except OSError as error:
             self._error = error
+        # The time of the first fsync has passed already.
+        if further_ms := max(0, self._host._syncs_beside - 1) * self._host._owner.storage.sync_ms:
+            self._host._call_later(self._host._wait_for_sync_s(further_ms), self._report)
+        else:
+            self._report()
+
+    def _report(self) -> None:
         self.is_set = True
         self.changed()
         self._host.wake()

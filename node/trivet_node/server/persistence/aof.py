@@ -154,14 +154,16 @@ def started(server: Server, size_bytes: int, base_bytes: int) -> None:
     server.drivers.snapshots.follow_aof()
 
 
-def record_point(server: Server, is_final: bool = False) -> None:
+def record_point(server: Server, is_final: bool = False, is_awaited: bool = True) -> None:
     """Record the present point of the replication history, so that replication continues after a restart.
 
     Call this where the history or the role changes, and where the stream has bytes that the file does not have.
-    `is_final`: the node ends.
+    `is_final`: the node ends. Without `is_awaited`, a replica leaves the fsync to its next write.
     """
     if server.aof.is_recording():
         server.aof.record_point(aof_point(server, is_final))
+        if is_awaited:
+            server.aof.await_buffer()
         server.aof.history.may_have_new_state = True
 
 

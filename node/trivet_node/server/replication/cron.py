@@ -74,7 +74,7 @@ def _ping_replicas(server: Server, now_ms: int) -> None:
 
 def _record_point(server: Server) -> None:
     """Record the point of the history in the append-only file, although no write follows."""
-    aof.record_point(server)
+    aof.record_point(server, is_awaited=False)
     aof.flush(server)
 
 

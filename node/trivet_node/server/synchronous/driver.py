@@ -209,9 +209,8 @@ def _assert_rules(server: Server) -> None:
     assert held.is_on or server.role.is_replica, "stored: a primary holds its output"
     if held.is_serving:
         assert in_sync.state is State.LEADS, "resume: only a confirmed primary serves"
-        assert machine.saved_state is None or machine.saved_state.record == decided, (
-            "save: the configuration is on disk"
-        )
+        saved = None if machine.saved_state is None else machine.saved_state.record
+        assert saved is None or saved.primary == myself, "save: a configuration with this primary is on disk"
         assert server.stopwatch.clock.monotonic_ms() >= local.granted_until_ms, "lease: all granted leases have ended"
         others = {member_name(member) for one in versions for member in one.members if member != myself}
         assert others <= set(held.acknowledgements.awaited), "remove late, add early: all possible members are awaited"
@@ -224,7 +223,8 @@ def _observe_sentinels(server: Server) -> None:
 
 
 def _push_requests(server: Server) -> None:
-    for client_id, group, request in server.synchronous.voting.take_pushes(server.stopwatch.clock.monotonic_ms()):
+    machine, now_ms = server.synchronous, server.stopwatch.clock.monotonic_ms()
+    for client_id, group, request in machine.voting.take_pushes(now_ms, machine.may_ask_to_accept()):
         client = server.clients.get(client_id)
         # The sentinel may not read, or the request could become a part of the reply to EXEC. The proposer repeats it.
         if client is not None and client.unsent_bytes == 0 and client.flags & IN_TRANSACTION == 0:

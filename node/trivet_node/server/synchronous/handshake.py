@@ -107,7 +107,7 @@ def check_answer(server: Server, line: bytes, known: Record | None) -> None:
         raise HandshakeError("That node is not the primary of the in-sync set any more. Following its successor")
     refusal = machine.choose_source(message, is_gone, server.config.replica_priority != 0)
     if not refusal and not is_gone and machine.in_sync.members():
-        state_file.save(server, expects_snapshot=not message.continues)
+        state_file.save(server, waits=True, expects_snapshot=not message.continues)
         if machine.save_error:
             raise HandshakeError("This replica cannot synchronize without its state file")
         server.reach(_SOURCE_CHOSEN)

@@ -80,9 +80,19 @@ def _collect(server: Server, saved: SavedState, files: LoadedFiles) -> Start:
     )
 
 
-def save(server: Server, *, is_final: bool = False, expects_snapshot: bool = False) -> None:
-    """Sync the data and write the state file, if that has changed. A failure is in the machine's `save_error`."""
+def save(server: Server, *, waits: bool = False, is_final: bool = False, expects_snapshot: bool = False) -> None:
+    """Write the state file in the background, if it has changed. The machine has the outcome.
+
+    With `waits` or `is_final`, return only at the end. So does a node that is about to acknowledge without an fsync.
+    """
     machine, config, file = server.synchronous, server.config, server.drivers.in_sync
+    is_durable = is_final or (config.appendfsync == ALWAYS and not config.no_appendfsync_on_rewrite)
+    states = [each for each in (machine.saved_state, machine.saving) if each is not None]
+    waits = waits or is_final or any(each.is_durable and not is_durable for each in states)
+    if waits:
+        file.finish_store()
+    if machine.saving is not None:
+        return
     before = machine.saved_state
     if before is None and not (config.appendonly and (machine.in_sync.members() or machine.in_sync.proposal)):
         machine.saved(None)
@@ -92,33 +102,46 @@ def save(server: Server, *, is_final: bool = False, expects_snapshot: bool = Fal
         wanted,
         # A failed sync can lose the same writes as a power failure.
         boot_id="" if server.aof.has_gap() else file.boot_id(),
-        is_durable=is_final or (config.appendfsync == ALWAYS and not config.no_appendfsync_on_rewrite),
+        is_durable=is_durable,
         offset=0 if before is None or expects_snapshot or before.node_id != wanted.node_id else before.offset,
     )
-    if wanted == before and not is_final:
+    if wanted != before or is_final:
+        wanted = _with_synced_data(server, wanted, is_final)
+    if wanted == before:
         machine.saved(before)
         return
-    wanted = _with_synced_data(server, wanted, is_final)
-    try:
-        file.store(encode_state(wanted))
-    except OSError as error:
+    machine.begin_save(wanted)
+    file.start_store(encode_state(wanted), lambda error: _end_save(server, error))
+    if waits:
+        file.finish_store()
         if not machine.save_error:
-            server.log.warning(f"Cannot write the state file of synchronous replication: {error}. Trying again")
-        machine.save_failed(error.strerror or "unknown error")
+            machine.saved(wanted)
+
+
+def _end_save(server: Server, error: OSError | None) -> None:
+    machine = server.synchronous
+    if error is None:
+        machine.end_save("")
+        server.tick_soon()
+        server.reach(_SAVED)
         return
-    machine.saved(wanted)
-    server.reach(_SAVED)
+    if not machine.save_error:
+        server.log.warning(f"Cannot write the state file of synchronous replication: {error}. Trying again")
+    machine.end_save(error.strerror or "unknown error")
 
 
 def _with_synced_data(server: Server, saved: SavedState, is_final: bool) -> SavedState:
-    """Sync the append-only file, and return `saved` with the point at which it ends."""
-    replication = server.replication
-    if not is_final and server.aof.state == ON:
+    """Return `saved` with a point that the append-only file has on disk. Sync it, unless each write is synced."""
+    replication, file, before = server.replication, server.aof, server.synchronous.saved_state
+    was_durable = before is not None and before.is_durable
+    offset = replication.history.offset
+    if not is_final and was_durable and file.must_sync:
+        offset = max(saved.offset, file.offset_on_disk())
+    elif not is_final and file.state == ON:
         aof.record_point(server)
         aof.flush_and_sync(server)
-    if server.aof.state != ON or server.aof.data_at_risk():
-        before = server.synchronous.saved_state
-        return attrs.evolve(saved, is_durable=saved.is_durable and before is not None and before.is_durable)
+    if file.state != ON or file.data_at_risk():
+        return attrs.evolve(saved, is_durable=saved.is_durable and was_durable)
     link = replication.primary_link
     if not server.synchronous.in_sync.members():
         # Any primary may replace this data.
@@ -126,6 +149,6 @@ def _with_synced_data(server: Server, saved: SavedState, is_final: bool) -> Save
     if replication.backlog is None or server.slot_imports or (link is not None and not replication.can_resume):
         return saved
     if is_final:
-        return attrs.evolve(saved, offset=replication.history.offset, history_id=replication.history.id.decode())
+        return attrs.evolve(saved, offset=offset, history_id=replication.history.id.decode())
     # A snapshot can take a replica back to a smaller offset.
-    return attrs.evolve(saved, offset=replication.history.offset) if link is None or link.state == CONNECTED else saved
+    return attrs.evolve(saved, offset=offset) if link is None or link.state == CONNECTED else saved

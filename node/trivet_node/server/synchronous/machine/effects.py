@@ -39,7 +39,7 @@ class Action(Enum):
 
     # Acknowledge nothing more, and grant no more leases.
     FENCE = auto()
-    # Write the state file if it has changed, and report saved() or save_failed().
+    # Begin to write the state file if it has changed, or report saved().
     SAVE_STATE = auto()
     # Close the clients whose replies are held.
     CLOSE_HELD = auto()
@@ -50,7 +50,7 @@ class Action(Enum):
     ABORT_HANDOVER = auto()
     # Release all output, and hold no more.
     SWITCH_OFF = auto()
-    # Sync the data to disk now and after each burst, and report data_stored(); or cease to do so.
+    # Sync each write from now on, and report data_stored(); or cease to do so.
     SYNC_EACH_BURST = auto()
     SYNC_AS_CONFIGURED = auto()
     FORGET_LEDGER = auto()

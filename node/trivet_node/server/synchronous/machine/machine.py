@@ -6,14 +6,15 @@ carries out effects(). Their order protects acknowledged writes. In the examples
 1. Fence. If B acknowledged a write of A after it has learned of another primary, A would reply to its client, and the
    new primary would lack the write.
 2. Save. If B proposed itself and forgot that in a restart, it would acknowledge A's writes again, although the
-   sentinels may have made B the primary.
+   sentinels may have made B the primary. The save runs in the background. Until its end, B asks no sentinel to accept a
+   proposal, and does not begin to serve.
 3. Change the role. A replaced A closes its held replies before it follows B. They may concern writes that B lacks, and
    that A is about to drop.
 4. Sync to disk. Before A proposes to go on without B, its disk has all data. Otherwise a power failure of A would lose
    writes that were safe only because B had them.
 5. Decide on replies. A waits for a new member before it proposes that member. The sentinels may accept the proposal
    without A hearing of it, and may then promote that member.
-6. Propose. This comes last, because a proposal cannot be taken back.
+6. Propose. This comes last, because a proposal cannot be taken back once a sentinel was asked to accept it.
 
 effects() is a generator: the driver finishes an effect, and reports the outcome, before the next one is decided.
 (etcd raft, doc.go: Step and Ready.)
@@ -81,6 +82,11 @@ class SyncMachine:
         # The content of the state file; None if there is none.
         self.saved_state: SavedState | None = None
         self.save_error = ""
+        # What is being written to that file, and whether a step has found that the file has all that it must have.
+        self.saving: SavedState | None = None
+        self._is_saved = True
+        # Whether this node has been the primary since it last found that.
+        self._has_saved_role = False
         # See SavedState.
         self.is_edited = False
         # What the start has found, until the node has compared that with its shard; and the IDs that it has changed.
@@ -182,7 +188,9 @@ class SyncMachine:
     def end_step(self, changes: int) -> None:
         """Call this after effects(), with the count of the node's changes."""
         in_sync, node = self.in_sync, self._node
-        is_waiting = self.voting.may_push() or in_sync.proposal is not None or bool(self.save_error or node.successor)
+        is_waiting = (
+            self.voting.may_push() or in_sync.proposal is not None or not self._is_saved or bool(node.successor)
+        )
         has_role = in_sync.state is (State.LEADS if node.is_primary else State.FOLLOWS)
         are_peers_members = all(peer.is_connected and peer.member in in_sync.members() for peer in node.peers)
         # The facts of a step lack the members for which the primary has only begun to wait in that step.
@@ -205,11 +213,21 @@ class SyncMachine:
         return max(self._node.granted_until_ms, self._earlier_leases_end_ms)
 
     def saved(self, state: SavedState | None) -> None:
-        self.saved_state = state
-        self.save_error = ""
+        """Record that the state file is up to date."""
+        self.saved_state, self.save_error, self._is_saved = state, "", True
 
-    def save_failed(self, error: str) -> None:
-        self.save_error = error
+    def begin_save(self, state: SavedState) -> None:
+        self.saving, self._is_saved = state, False
+
+    def end_save(self, error: str) -> None:
+        """The state may have changed meanwhile, so only the next step can call saved()."""
+        if not error:
+            self.saved_state = self.saving
+        self.saving, self.save_error = None, error
+
+    def may_ask_to_accept(self) -> bool:
+        """Return whether the disk has what a proposal needs (steps 2 and 4). Promises can be collected before that."""
+        return self._is_saved and (self._is_data_stored or not self.in_sync.is_only_copy())
 
     def data_stored(self, has_succeeded: bool) -> None:
         self._is_data_stored = has_succeeded
@@ -279,8 +297,10 @@ class SyncMachine:
         if configuration is not None and configuration != known:
             yield from self._change_configuration(known, configuration)
         yield from self._take_role(state_before)
+        had_saved_role = self._has_saved_role
+        self._has_saved_role = in_sync.state is State.LEADS and (had_saved_role or self._is_saved)
         yield from self._treat_replies()
-        if in_sync.state is not state_before and in_sync.state is State.LEADS:
+        if self._has_saved_role and not had_saved_role:
             yield Reach(_PROMOTED)
         if in_sync.proposal is not None and (self._start is None or not in_sync.members()):
             yield from self._propose(in_sync.proposal)
@@ -305,10 +325,8 @@ class SyncMachine:
         yield Action.SAVE_STATE
 
     def _propose(self, proposal: Record) -> Iterator[Effect]:
-        """If the disk has failed in step 2 or 4, the proposal waits for a later call of effects()."""
         in_sync = self.in_sync
-        is_durable = not self.save_error and (self._is_data_stored or not in_sync.is_only_copy())
-        if is_durable and self.voting.propose(proposal):
+        if not self.save_error and self.voting.propose(proposal):
             yield Reach(_PROPOSES_ITSELF if in_sync.state is State.PROMOTING else _PROPOSES_MEMBERS)
 
     def state_to_save(self) -> SavedState:
@@ -482,7 +500,7 @@ class SyncMachine:
     def _replies_of_primary(self, serves_alone: bool) -> Effect:
         in_sync, node = self.in_sync, self._node
         timeout_ms = self._down_after_ms + _REMOVAL_MS
-        if in_sync.state is State.LEADS and not self.save_error and not node.successor:
+        if self._has_saved_role and not self.save_error and not node.successor:
             return Serve([member_name(one) for one in in_sync.waits_for()], timeout_ms)
         if serves_alone:
             self._changed_ms = node.now_ms

@@ -102,13 +102,13 @@ class Voting:
         """Return False if take_pushes() would return nothing at any time."""
         return bool(self._pushes) or self.proposer.is_busy()
 
-    def take_pushes(self, now_ms: int) -> list[Push]:
+    def take_pushes(self, now_ms: int, may_ask_to_accept: bool = True) -> list[Push]:
         """Return the requests that are due. Call this after all other calls, and as time passes."""
         proposal = self.proposer.proposal
         if proposal is not None and self.decided() is None and not self.first_obstacle(now_ms):
             # The first version needs all its voters, so it must not name one that has left.
             self.proposer.propose(attrs.evolve(proposal, voters=self._connected_voters()))
-        request = self.proposer.due_request(now_ms)
+        request = self.proposer.due_request(now_ms) if may_ask_to_accept or not self.proposer.has_promises() else None
         if request is not None:
             self._push_to_all(request)
         pushes, self._pushes = self._pushes, []

@@ -112,7 +112,8 @@ class Node:
         if effect is Action.SAVE_STATE and self.can_save:
             self.machine.saved(self.machine.state_to_save())
         elif effect is Action.SAVE_STATE:
-            self.machine.save_failed("No space left on device")
+            self.machine.begin_save(self.machine.state_to_save())
+            self.machine.end_save("No space left on device")
         elif effect in (Action.SYNC_EACH_BURST, Action.SYNC_AS_CONFIGURED):
             self.machine.data_stored(self.can_fsync)
         elif isinstance(effect, TakeRole) and effect.leads:
@@ -423,9 +424,10 @@ def test_a_primary_proposes_to_be_the_only_copy_only_when_its_disk_has_all_data(
     node = primary()
     node.can_fsync = False
     node.step(peers=(Peer(B, LATE_MS),))
-    assert node.proposal() is None
+    assert not node.machine.may_ask_to_accept()
     node.can_fsync = True
     node.step()
+    assert node.machine.may_ask_to_accept()
     assert node.proposal().members == (A,)
 
 

@@ -13,10 +13,15 @@ from trivet_wire.record.messages import Report, Vote, encode, parse_request
 
 class StateFile(InSyncControl):
     is_full = False
+    _ended = None
 
-    def store(self, text):
-        if self.is_full:
-            raise OSError(28, "No space left on device")
+    def start_store(self, text, ended):
+        self._ended = ended
+
+    def finish_store(self):
+        ended, self._ended = self._ended, None
+        if ended is not None:
+            ended(OSError(28, "No space left on device") if self.is_full else None)
 
     def boot_id(self):
         return "boot"
@@ -44,6 +49,8 @@ class Shard:
     def vote(self):
         """Let each sentinel answer the requests that it has so far."""
         for voter, connection in self.sentinels.items():
+            self.file.finish_store()
+            self.node.server.drivers.aof.finish_sync()
             output.prepare(self.node.server)
             self.take(voter, b"".join(output.take(self.node.server, connection.client)))
             requests, self.requests[voter] = self.requests[voter], []
@@ -72,7 +79,7 @@ def test_a_node_proposes_nothing_before_it_has_saved_its_state(shard):
     shard.file.is_full = True
     shard.node.run("CONFIG SET replication-mode sync")
     assert shard.states_while_voting() == ["starting"]
-    assert set(shard.votes.values()) == {Vote()}
+    assert {vote.accepted for vote in shard.votes.values()} == {None}
     shard.file.is_full = False
     assert shard.states_while_voting() == ["starting", "active"]
 
