@@ -77,7 +77,7 @@ def test_clients_keep_their_connections_across_a_slow_step(monkeypatch):
         histories.append(strike.scene.load.history)
         return much_data.slow_fsyncs(attrs.evolve(strike, victim=strike.system.nodes[0]))
 
-    play(monkeypatch, attrs.evolve(ALONE, appendfsync="always"), slow_primary)
+    play(monkeypatch, attrs.evolve(ALONE, replicas=0, appendfsync="always"), slow_primary)
     waits_s = [each.ended_s - each.started_s for each in histories[0].operations["{b}log:0"] if each.succeeded]
     assert max(waits_s) * 1000 >= STEP_MS
 
@@ -105,5 +105,5 @@ def test_an_fsync_waits_for_the_one_before(simulate):
     end_ms = system.world.slow_until_ms()
     send(system, node, ("CONFIG", "REWRITE"))
     system.world.run(100)
-    assert not node.is_running
+    assert node.host.is_blocked
     assert system.world.slow_until_ms() == pytest.approx(end_ms + STEP_MS)
