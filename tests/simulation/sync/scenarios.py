@@ -109,6 +109,8 @@ def older_files_on_the_replica(stage: Stage) -> None:
     storage = stage.replica.storage
     copy = {path: data for path, data in storage.files().items() if path.startswith("appendonlydir/")}
     stage.write(stage.primary)
+    # The primary tells the voters of a write within this time.
+    stage.run(200)
     stage.primary.kill()
     stage.replica.kill()
     storage.remove("appendonlydir")
@@ -171,7 +173,7 @@ def replaced_primary_that_reaches_the_sentinels(stage: Stage) -> None:
 def removal_with_one_sentinel(stage: Stage) -> None:
     stage.cut([stage.primary, stage.sentinels[0]], [stage.replica, *stage.sentinels[1:]])
     stage.write(stage.replica)
-    stage.run(REPLY_MS)
+    stage.run(REACTION_MS / 4)
     stage.read(stage.primary)
 
 
