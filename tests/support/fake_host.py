@@ -70,6 +70,7 @@ class FakeHost(Drivers):
         # The files of the append-only file, the bytes that are on disk, and the errors of the next calls.
         self.aof_files: list[bytes] = [b""]
         self.aof_synced = b""
+        self.has_instant_syncs = False
         self.aof_errors: list[OSError] = []
 
         self.log_lines: list[str] = []
@@ -239,6 +240,8 @@ class FakeAof(AofControl):
 
     def start_sync(self) -> None:
         self.host.actions.append("start sync")
+        if self.host.has_instant_syncs:
+            self.finish_sync()
 
     def finish_sync(self) -> None:
         assert self.host.server is not None

@@ -64,6 +64,7 @@ class BusNode(TestNode):
 
     def serve_alone(self) -> None:
         """Serve as the only member of a shard with synchronous replication, which has a ledger of its slots."""
+        self.host.has_instant_syncs = True
         self.run("CONFIG SET appendonly yes")
         aof.rewrite_ended(self.server, True)
         # A ledger begins when the other primaries have confirmed the slots.

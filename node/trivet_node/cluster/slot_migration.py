@@ -101,6 +101,8 @@ class Import:
         # The replicas of the target have the keys when they have acknowledged this offset.
         # NEVER: more keys have arrived since the last SYNC.
         self.synced_offset: int = NEVER
+        # The write of the append-only file that had the last of these keys at that SYNC.
+        self.last_write: int = 0
         # The reserved epoch, and until when the target may claim the slots with it.
         self.epoch: int = 0
         self.claim_until_ms: int = NEVER

@@ -123,6 +123,10 @@ class SlotTable:
         # See slot_ledger.py: the saved text, and the version of this table that it describes.
         self.ledger: str = ""
         self.ledger_version: int = -1
+        # A ledger that is not saved yet: its text, the write of the append-only file that it waits for, and since when.
+        self.next_ledger: str = ""
+        self.next_ledger_write: int = 0
+        self.next_ledger_ms: int = 0
         # The slots that targets may claim, by `migration@target`, and the last migrations to this shard.
         self.offers: dict[str, int] = {}
         self.imports: list[str] = []

@@ -149,6 +149,8 @@ class AofMachine:
         self.must_sync: bool = False
         # See require_syncs(); -1 while the settings decide.
         self._required_write: i64 = -1
+        # See request_sync().
+        self._requested_write: i64 = 0
         # How often a write did not wait any longer for a sync that had run for two seconds.
         self.delayed_syncs: int = 0
         self.is_rewriting: bool = False
@@ -294,6 +296,12 @@ class AofMachine:
         if self.buffer:
             self.last_write = self.next_write
 
+    def request_sync(self) -> int:
+        """Let flush() sync the entries so far, whatever the policy is. Return the number for has_synced()."""
+        self.await_buffer()
+        self._requested_write = self.last_write
+        return self.last_write
+
     def append_note(self, annotation: bytes) -> None:
         """Add an annotation for which no reply waits. It enters the buffer before the next entry."""
         self._notes.append(annotation)
@@ -354,7 +362,8 @@ class AofMachine:
         if self.is_collecting(now_ms) or (not self.must_sync and not at_once and self._waits_a_while(now_ms)):
             return []
         effects = [AofEffect(WRITE)] if self.buffer else []
-        if self._sync is None and (is_due or (self.must_sync and self._synced_write < self.last_write)):
+        needed_write = self.last_write if self.must_sync else self._requested_write
+        if self._sync is None and (is_due or self._synced_write < needed_write):
             effects.append(AofEffect(START_SYNC))
         return effects
 

@@ -6,12 +6,16 @@ from random import Random
 
 import pytest
 
-from tests.simulation.operating import KEY, between, demand, logged_at, promoted_at, run_until_logged
+from tests.simulation.checking import check, loaded
+from tests.simulation.operating import KEY, TICK_MS, between, demand, logged_at, promoted_at, run_until_logged
 from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.rules import served, watch_rules
-from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.internal.selftest.seeds.healthy_roles import HealthyRoles
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_node.cluster.config_file import decode_config
 from trivet_node.cluster.options import ClusterOptions
+from trivet_node.persistence.aof import HANG_MS
+from trivet_wire.slots import key_slot
 
 pytestmark = pytest.mark.long
 
@@ -202,7 +206,7 @@ def test_no_output_follows_a_ledger_until_all_members_have_it_on_disk(simulate, 
     system.world.run(FSYNC_MS - 100)
     assert not reply.is_done
     assert system.call(node, "PING", limit_ms=20) == b"PONG"
-    system.world.run(200)
+    system.world.run(100 + TICK_MS)
     if fails:
         assert node.exit_status == 1
         # The primary goes on alone when it has removed the replica.
@@ -210,3 +214,35 @@ def test_no_output_follows_a_ledger_until_all_members_have_it_on_disk(simulate, 
     else:
         assert reply.value == b"OK"
         assert f"{target.state.myself.id}=0" in saved_state(node).table.ledger
+
+
+@pytest.mark.parametrize("is_atomic", [False, True], ids=["key by key", "atomic"])
+def test_a_slot_move_on_slow_disks_blocks_no_node_and_changes_no_role(simulate, is_atomic):
+    """Each new ledger waits for the append-only file, which other writes keep busy, and then for nodes.conf."""
+    system = simulate(SYNC)
+    (source, _), (target, _) = system.shards
+    load = loaded(system)
+    HealthyRoles(system)
+    slow_down(system.nodes)
+    stalled = watch_stalls(system, system.nodes)
+    operator = Operator(system)
+    operator.start(operator.move_slot(key_slot(KEY.encode()), system.shards[1], is_atomic=is_atomic))
+    system.world.run(12_000)
+    assert not stalled
+    assert source.is_primary
+    assert target.is_primary
+    slow_down(system.nodes, 0)
+    system.expect(lambda: not operator.running, "the end of the move")
+    load.stop()
+    assert not check(load)
+    assert target.claims(key_slot(KEY.encode()))
+
+
+def test_a_member_is_removed_if_its_ledger_never_reaches_the_disk(simulate):
+    system = simulate(SYNC)
+    (primary, replica), (target, _) = system.shards
+    replica.storage.sync_ms = 60_000
+    began_ms = system.world.now_ms
+    system.ask(primary, "CLUSTER", "SETSLOT", 0, "MIGRATING", target.state.myself.id)
+    system.expect(lambda: len(primary.server.synchronous.in_sync.members()) == 1, "the removal")
+    assert HANG_MS < system.world.now_ms - began_ms < HANG_MS + 2 * DOWN_AFTER_MS

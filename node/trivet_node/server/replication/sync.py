@@ -140,7 +140,7 @@ def replica_acknowledged(server: Server, replica: Replica, offset: int) -> None:
 
 def read_acknowledgement_options(server: Server, replica: Replica, offset: int, options: list[bytes]) -> None:
     """Handle the names and values after `REPLCONF ACK offset`. Like Redis, ignore unknown and invalid ones."""
-    member = failed_member = busy_member = ""
+    member = failed_member = busy_member = saving_member = ""
     asked_ms = -1
     lease_ms = 0
     for index in range(0, len(options) - 1, 2):
@@ -151,6 +151,8 @@ def read_acknowledgement_options(server: Server, replica: Replica, offset: int, 
             failed_member = options[index + 1].decode(errors="replace")
         elif name == b"BUSY":
             busy_member = options[index + 1].decode(errors="replace")
+        elif name == b"SAVING":
+            saving_member = options[index + 1].decode(errors="replace")
         elif name == b"FACK":
             replica.synced = max(replica.synced, parse_integer(options[index + 1]) or 0)
             unblock_satisfied_waits(server)
@@ -164,6 +166,8 @@ def read_acknowledgement_options(server: Server, replica: Replica, offset: int, 
         output_commit.member_failed(server, replica, failed_member, (asked_ms, lease_ms))
     elif busy_member and busy_member == replica.member:
         server.held_replies.acknowledgements.receive_lease(replica, asked_ms, lease_ms)
+    elif saving_member and saving_member == replica.member:
+        server.held_replies.acknowledgements.receive_sign_of_life(replica, asked_ms)
 
 
 def start_snapshot_if_needed(server: Server) -> None:

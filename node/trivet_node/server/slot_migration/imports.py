@@ -175,8 +175,10 @@ def synchronize(server: Server, client: Client, importing: Import) -> None:
     if importing.migration.state == RECEIVES_SNAPSHOT:
         importing.migration.change_state(WAITS_FOR_PAUSE, server.monotonic_ms)
     importing.synced_offset = server.replication.history.offset
-    # The writes that follow are few, so that claim() can write them fast.
-    _write_keys(server)
+    importing.last_write = server.aof.next_write - (0 if server.aof.buffer else 1)
+    # The writes that follow are few, so that claim() can write them fast. With `must_sync`, the reply waits anyway.
+    if not server.aof.must_sync or server.aof.data_at_risk():
+        _write_keys(server)
     _reply_when_replicated(server, client, importing.synced_offset)
 
 
@@ -249,7 +251,8 @@ def claim(server: Server, importing: Import, state: ClusterState) -> None:
         raise CommandError(b"TRYAGAIN The target is handing over other slots")
     slot_migration.check_claim(state, importing.migration, importing.epoch)
     check_memory(server, importing)
-    _write_keys(server)
+    if importing.synced_offset == NEVER or not server.aof.has_synced(importing.last_write):
+        _write_keys(server)
     _adopt(server, importing)
     slot_migration.claim_slots(state, importing.migration, importing.epoch)
 

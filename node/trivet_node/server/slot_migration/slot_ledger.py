@@ -1,9 +1,17 @@
-"""Saves the ledger of the shard's slots (cluster/slot_ledger.py). The keys that it speaks of are on disk before."""
+"""Saves the ledger of the shard's slots (cluster/slot_ledger.py). The keys that it speaks of are on disk before.
+
+Both the append-only file and nodes.conf are synced in the background, so callers ask again after each burst.
+"""
+
+from typing import Final
 
 from trivet_node.cluster.effects import SaveConfig
 from trivet_node.cluster.slot_ledger import missing_agreements, parse_ledger, present_text, replace
+from trivet_node.persistence.aof import HANG_MS
 from trivet_node.server.persistence import aof
 from trivet_node.server.state import Server
+
+_SLOW_MS: Final = 100
 
 
 def update(server: Server) -> bool:
@@ -15,34 +23,45 @@ def update(server: Server) -> bool:
     is_outdated = state.table.version != state.table.ledger_version
     if not is_outdated or not state.myself.is_primary() or server.role.is_replica or missing_agreements(state):
         return not state.is_saving
-    text = present_text(state)
-    if text != state.table.ledger:
-        if not save(server, text):
-            return False
+    before = state.table.ledger
+    is_saved = save(server, text := present_text(state))
+    if state.table.ledger != before:
         server.held_replies.acknowledgements.end_leases()
-    state.table.ledger_version = state.table.version
-    return not state.is_saving
+    if state.table.ledger == text:
+        state.table.ledger_version = state.table.version
+    return is_saved
 
 
 def save(server: Server, text: str) -> bool:
-    """Begin to save the ledger `text`, unless it is empty or known. Return False if that is not possible now."""
+    """Begin or continue to save a ledger. Return whether nodes.conf has it on disk. An empty text changes nothing."""
     machine = server.cluster
-    if machine is None or text in ("", machine.state.table.ledger):
+    if machine is None:
         return True
-    try:
-        parse_ledger(text)
-    except ValueError:
-        return False
-    if not aof.flush_and_sync(server):
+    table = machine.state.table
+    if text in ("", table.ledger):
+        table.next_ledger = ""
+        return not machine.state.is_saving
+    if text != table.next_ledger:
+        try:
+            parse_ledger(text)
+        except ValueError:
+            return False
+        table.next_ledger, table.next_ledger_ms = text, server.monotonic_ms
+        table.next_ledger_write = server.aof.request_sync()
+    aof.flush(server)
+    if not server.aof.has_synced(table.next_ledger_write):
         return False
     replace(machine.state, text)
+    table.next_ledger = ""
     server.drivers.cluster_bus.perform(SaveConfig(True, False))
-    return True
+    return not machine.state.is_saving
 
 
-def is_on_disk(server: Server) -> bool:
-    """Return whether the last save() has ended. Only then may a member grant a lease, which confirms the ledger."""
-    return server.cluster is None or not server.cluster.state.is_saving
+def is_slow(server: Server) -> bool:
+    """Return whether the last ledger takes long to save, although the disk does not count as failed yet."""
+    if server.cluster is None or server.aof.data_at_risk():
+        return False
+    return _SLOW_MS <= server.monotonic_ms - server.cluster.state.table.next_ledger_ms <= HANG_MS
 
 
 def is_replicated(server: Server) -> bool:

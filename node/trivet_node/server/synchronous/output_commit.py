@@ -6,11 +6,12 @@
     sort_output() let_pass()      which output of a client waits
     note_read()                   a read of keys without unconfirmed writes waits only for the leases
 
-A replica has two answers to the stream and to the requests of leases.py. Servers that do not know them read them as
+A replica has three answers to the stream and to the requests of leases.py. Servers that do not know them read them as
 plain acknowledgements.
 
     REPLCONF ACK offset MEMBER name [ASKED time LEASE ms]     the replica has stored the offset; it grants a lease
     REPLCONF ACK offset FAILED name ASKED time LEASE ms       the replica cannot write its file, but grants a lease
+    REPLCONF ACK offset SAVING name ASKED time                the replica grants no lease until it has saved the ledger
 """
 
 from typing import Final
@@ -223,8 +224,8 @@ def lease_requested(server: Server, client: Client, asked_ms: int, request: list
         feed_stream(server, link.take_applied(), link.has_write)
     link.set_applied(client.parser.consumed())
     link.take_applied()
-    if slot_ledger.save(server, leases.ledger_of(request)):
-        link.lease_request = request if asked_ms >= 0 else None
+    link.lease_request = request if asked_ms >= 0 else None
+    slot_ledger.save(server, leases.ledger_of(request))
 
 
 def _is_exempt(client: Client) -> bool:
@@ -286,9 +287,29 @@ def _give_up(server: Server) -> None:
     close_held(server)
 
 
+def _grantable_request(server: Server, link: PrimaryLinkState) -> list[bytes] | None:
+    """Return the open lease request if its ledger is saved, because a lease confirms that. Report a slow save."""
+    request = link.lease_request
+    if request is None or slot_ledger.save(server, leases.ledger_of(request)):
+        return request
+    if link.client is not None and slot_ledger.is_slow(server):
+        # The primary asks again.
+        link.lease_request = None
+        answer = [
+            b"%d" % max(0, link.stored_offset),
+            b"SAVING",
+            server.local_member.name.encode(),
+            b"ASKED",
+            request[2],
+        ]
+        link.client.reply.raw(encode_command([b"REPLCONF", b"ACK", *answer]))
+        server.mark_pending(link.client)
+    return None
+
+
 def _acknowledge(server: Server, link: PrimaryLinkState) -> None:
     """Tell the primary how far the file has come. The answer to a lease request does not wait for the disk."""
-    client, lease_request = link.client, link.lease_request if slot_ledger.is_on_disk(server) else None
+    client, lease_request = link.client, _grantable_request(server, link)
     offset = server.aof.stored_offset(server.replication.history.offset)
     if client is None or offset < 0 or server.replication.divergence:
         return

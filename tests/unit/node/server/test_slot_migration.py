@@ -443,14 +443,29 @@ def test_the_target_has_the_keys_on_disk_before_it_claims_the_slots(bus: Bus) ->
     assert b"KEYS" in target.host.aof_synced
 
 
-@pytest.mark.parametrize("state", [None, PAUSED])
-def test_a_failed_sync_on_the_target_ends_the_migration(bus: Bus, state: str | None) -> None:
+@pytest.mark.parametrize("appendfsync", ["everysec", "always"])
+def test_a_claim_syncs_only_keys_that_are_not_on_disk_yet(bus: Bus, appendfsync: str) -> None:
+    """With `always`, SYNC leaves the fsync to the background, where it does not end here."""
+    source, target = bus.nodes
+    target.run(f"CONFIG SET appendfsync {appendfsync}")
+    aof.started(target.server, 0, 0)
+    aof.flush(target.server)
+    source.run("SET a value")
+    transfer = start(bus)
+    run_until(transfer, PAUSED)
+    assert (b"KEYS" in target.host.aof_synced) == (appendfsync == "everysec")
+    target.server.aof.append(b"#note\r\n")
+    transfer.finish()
+    assert field(source, b"state") == b"success"
+    assert b"KEYS" in target.host.aof_synced
+    assert (b"#note" in target.host.aof_synced) == (appendfsync == "always")
+
+
+def test_a_failed_sync_on_the_target_ends_the_migration(bus: Bus) -> None:
     source, target = bus.nodes
     aof.started(target.server, 0, 0)
     source.run("SET a value")
     transfer = start(bus)
-    if state:
-        run_until(transfer, state)
     for _ in range(20):
         # The writes succeed.
         target.host.aof_errors = []

@@ -135,6 +135,12 @@ class Acknowledgements:
         if progress is not None and progress.replica is replica and self._leases_from_ms <= asked_ms <= self._asked_ms:
             progress.lease_end_ms = max(progress.lease_end_ms, asked_ms + lease_ms * _LEASE_USED_PERCENT // 100)
 
+    def receive_sign_of_life(self, replica: Replica, asked_ms: int) -> None:
+        """Record that an awaited member cannot grant the lease of `asked_ms` yet. It is silent only from then on."""
+        progress = self.progress.get(replica.member) if replica.member in self.awaited else None
+        if progress is not None and progress.replica is replica and 0 <= progress.owes_since_ms <= asked_ms:
+            progress.owes_since_ms = min(asked_ms, self._asked_ms)
+
     def forget_link(self, replica: Replica, now_ms: int) -> None:
         """Handle the loss of a link. What a member has stored and granted stays valid."""
         progress = self.progress.get(replica.member)
