@@ -67,3 +67,21 @@ def test_a_sentinel_that_restarts_between_its_first_report_and_its_first_vote_be
     assert sorted(system.nodes[0].server.synchronous.in_sync.configuration.voters) == sorted(
         f"{each.state.my_id}-{each.state.vote_token}" for each in system.sentinels
     )
+
+
+@pytest.mark.parametrize("shards", [0, 3])
+def test_slow_disks_of_the_sentinels_cost_a_failover_two_saves_and_cause_no_suspicion(simulate, shards):
+    system = simulate(Deployment(shards=shards, appendfsync="always"))
+    primary, replica = system.shards[0]
+    system.world.run(5000)
+    sync_ms, told = 800, len(system.world.timeline)
+    for sentinel in system.sentinels:
+        sentinel.storage.sync_ms = sync_ms
+    primary.kill()
+    # A save has two fsyncs: that of the file, and that of its directory.
+    system.expect(lambda: replica.is_primary, "the promise and the acceptance", 4.5 * sync_ms)
+    system.world.run(20_000)
+    events = [line.text.partition(" @")[0] for line in system.world.timeline[told:]]
+    suspects = [text for text in events if text.startswith(("+sdown master", "+sdown slave", "+tilt"))]
+    assert suspects
+    assert [text for text in suspects if f" {primary.address} " not in text] == []

@@ -93,7 +93,8 @@ def promote_member_early(sentinel: Sentinel, group: Group) -> None:
 
 def start_if_due(sentinel: Sentinel, group: Group) -> None:
     """Start an election if the primary is objectively down or asks for one, and a replica can be promoted."""
-    if not election.should_start(sentinel, group):
+    # The saves of an election would delay those of the ballot.
+    if record.is_successor_voting(sentinel, group) or not election.should_start(sentinel, group):
         return
     replica = select_replica(sentinel, group)
     if replica is None:

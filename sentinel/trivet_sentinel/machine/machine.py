@@ -2,6 +2,7 @@
 
     step(event, now_ms)       take an event and return the effects, in order
     run(operation, now_ms)    the same for a client's command, which calls the functions of this package directly
+    excuse(begin_ms, end_ms)  a save has taken this time
     next_tick_ms()            the time of the next Tick
     check_invariants()        for tests and simulations, between two steps
 
@@ -58,6 +59,15 @@ class SentinelMachine:
 
     def next_tick_ms(self) -> int:
         return self.sentinel.next_tick_ms
+
+    def excuse(self, begin_ms: int, end_ms: int) -> None:
+        """Note that the driver has waited for its disk. That time is neither silence of other servers nor TILT."""
+        sentinel = self.sentinel
+        for link in sentinel.links.values():
+            if link.waiting_since_ms is not None:
+                link.waiting_since_ms += end_ms - begin_ms
+        if sentinel.next_tick_ms < end_ms:
+            sentinel.next_tick_ms = min(end_ms, sentinel.next_tick_ms + end_ms - begin_ms)
 
     def step(self, event: Event, now_ms: int) -> list[Effect]:
         """Take one event at `now_ms` and return the effects, in order."""

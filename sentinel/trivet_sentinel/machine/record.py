@@ -121,6 +121,7 @@ def store(sentinel: Sentinel, group: Group, vote: Vote) -> None:
     sentinel.votes[group.name] = vote
     sentinel.save()
     sentinel.request_review(group)
+    group.voted_ms = sentinel.now_ms if vote.promised.round else None
     record = vote.decided
     if record is None or record.version == version_of(before.decided):
         return
@@ -208,6 +209,15 @@ def is_being_promoted(sentinel: Sentinel, group: Group, node: Node) -> bool:
     """Return whether the record has just made `node` the primary, and clients do not get its address yet."""
     is_recent = sentinel.now_ms - group.record_changed_ms < _PROMOTION_MS
     return is_recent and node is not group.current_primary() and is_primary(sentinel, group, node)
+
+
+def is_successor_voting(sentinel: Sentinel, group: Group) -> bool:
+    """Return whether a ballot is open that has begun after the primary's failure, and no replica has failed since."""
+    voted_ms, down_ms = group.voted_ms, group.primary.down_since_ms
+    if voted_ms is None or down_ms is None or voted_ms < down_ms:
+        return False
+    has_failed = any((node.down_since_ms or 0) >= voted_ms for node in group.replicas.values())
+    return not has_failed and not sentinel.is_due(voted_ms + _PROMOTION_MS)
 
 
 def has_working_primary(sentinel: Sentinel, group: Group) -> bool:

@@ -421,6 +421,8 @@ class Group:
     cluster: str = ""
     shard_id: str = ""
     record_changed_ms: int = 0
+    # When this sentinel has last promised or accepted; None if that version is decided.
+    voted_ms: int | None = None
     # The value of `objectively_down_since_ms` at the latest promotion without an election.
     promoted_early_for_ms: int | None = None
     # What SENTINEL VOTERS has asked for, until the voters change.

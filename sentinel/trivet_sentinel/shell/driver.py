@@ -267,7 +267,7 @@ class SentinelDriver:
 
     def _save(self) -> None:
         """Write the state. If the disk fails, log that once and go on monitoring."""
-        sentinel = self.machine.sentinel
+        sentinel, begin_ms = self.machine.sentinel, self._host.monotonic_ms()
         try:
             password, included = self._config.options.requirepass, self._config.included_users()
             lines = [] if self._config.acl_file else user_lines(self.server.users, password, included)
@@ -282,3 +282,4 @@ class SentinelDriver:
             if not sentinel.can_save:
                 self._warn("The configuration is saved again, so this sentinel can vote.")
             sentinel.can_save = True
+        self.machine.excuse(begin_ms, self._host.monotonic_ms())

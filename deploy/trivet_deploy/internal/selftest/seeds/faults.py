@@ -186,6 +186,9 @@ def lost_files(strike: Strike) -> bool:
         take_back(strike)
     else:
         node.storage.remove(_STATE_FILE if what == "state file" else _AOF_DIRECTORY)
+        if what == "newer data":
+            # Beside a later snapshot, the node would rightly refuse to choose.
+            node.storage.remove("dump.rdb")
         for path, data in scene.backups.get(node, {}).items() if what == "newer data" else ():
             if path.startswith(f"{_AOF_DIRECTORY}/"):
                 node.storage.put(path, data)
