@@ -531,7 +531,7 @@ def test_the_stream_to_a_returned_replica_waits_for_the_disk_when_an_earlier_wri
 
     def delay_psync():
         """The replica first saves its state. The replies of a later handshake would wait for the writes."""
-        away.storage.sync_ms = 16
+        away.storage.sync_ms = 20
         stage.system.world.scheduler.stop()
 
     on_step(stage.system, "sync: a node knows a new configuration, and has not saved it", delay_psync)

@@ -316,3 +316,29 @@ def test_damaged_watermarks_come_back_from_the_nodes(simulate):
     sentinel.start()
     system.expect(lambda: sentinel.storage.files()[WATERMARKS] == intact, "the repair", 2000)
     assert len(logged_at(sentinel, "its checksum is wrong")) == 1
+
+
+UNUSUAL_WRITES = {
+    "an index": ["FT.CREATE", "index", "SCHEMA", "name", "TEXT"],
+    "a flush": ["FLUSHALL"],
+    "a library": ["FUNCTION", "LOAD", "#!lua name=library\nredis.register_function('one', function() return 1 end)"],
+    "only for replicas": ["EVAL", "redis.set_repl(redis.REPL_REPLICA) redis.call('SET', KEYS[1], 1)", 1, "{b}key"],
+    "only for the file": ["EVAL", "redis.set_repl(redis.REPL_AOF) redis.call('SET', KEYS[1], 1)", 1, "{b}key"],
+    "an expiry": ["PEXPIRE", "{b}old", 1],
+    "a message": ["PUBLISH", "channel", "text"],
+}
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("name", UNUSUAL_WRITES)
+def test_the_files_of_all_members_reach_the_watermark(simulate, name):
+    system = simulate(attrs.evolve(DURABLE, shards=1, settings={"notify-keyspace-events": "KEA"}))
+    write(system, "SET {b}old 1")
+    members = [identity(node) for node in system.nodes]
+    assert not isinstance(system.call(system.nodes[0], *UNUSUAL_WRITES[name]), Exception)
+    system.world.run(10)
+    system.expect(lambda: voters_know(system, system.nodes[0]), "the report", 200)
+    for node in system.nodes:
+        node.lose_power(loses_all_unsynced=True)
+    start(system)
+    assert [identity(node) for node in system.nodes] == members
