@@ -149,6 +149,8 @@ class AofMachine:
         self.must_sync: bool = False
         # See require_syncs(); -1 while the settings decide.
         self._required_write: i64 = -1
+        # The last write whose replies have not waited for its fsync.
+        self._unsynced_reply_write: i64 = 0
         # See request_sync().
         self._requested_write: i64 = 0
         # How often a write did not wait any longer for a sync that had run for two seconds.
@@ -239,7 +241,7 @@ class AofMachine:
         if not is_required:
             self._required_write = -1
         elif self._required_write < 0:
-            self._required_write = self._synced_write if self.must_sync else self.last_write
+            self._required_write = self._unsynced_reply_write if self.must_sync else self.last_write
             self.must_sync = True
         return is_required and self.has_synced(self._required_write)
 
@@ -353,6 +355,8 @@ class AofMachine:
 
         `is_saving`: a BGSAVE runs. `at_once`: if writes count as stored without an fsync, do not wait for one.
         """
+        if not self.must_sync:
+            self._unsynced_reply_write = self.last_write
         policy = self._config.appendfsync
         is_paused = (is_saving or self.is_rewriting) and self._config.no_appendfsync_on_rewrite
         self.must_sync = self._required_write >= 0 or (policy == ALWAYS and not is_paused)

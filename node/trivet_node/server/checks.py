@@ -57,7 +57,9 @@ def _derive(server: Server) -> None:
     server.keyspace.report_expired = has_receivers
     update_expire_mode(server)
     _replicate_expiry(server)
-    server.held_replies.wait_for_disk(server.aof.state == ON and server.config.appendfsync == ALWAYS)
+    # Reads from a replica can show unacknowledged writes anyway.
+    takes_writes = server.role.is_primary or not server.config.replica_read_only
+    server.held_replies.wait_for_disk(takes_writes and server.aof.state == ON and server.config.appendfsync == ALWAYS)
     server.aof.history.may_have_new_state = True
 
 

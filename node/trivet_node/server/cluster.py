@@ -282,6 +282,11 @@ def holds_writes(server: Server) -> bool:
     return server.pauses.includes(BY_CLUSTER)
 
 
+def is_claim_in_doubt(server: Server) -> bool:
+    """Return whether writes wait because a replica may have replaced this node unawares. A handover is no such case."""
+    return server.cluster is not None and server.cluster.state.unconfirmed_since_ms != NEVER and holds_writes(server)
+
+
 def has_failed_disk(server: Server) -> bool:
     """Return whether this node would refuse writes as a primary, because it cannot write its files."""
     return server.checks & (CHECK_DISK | CHECK_AOF) != 0
@@ -371,7 +376,7 @@ def commit(server: Server, *, waits: bool = True) -> None:
 def publish(server: Server, channel: bytes, message: bytes, is_for_shard: bool = False) -> None:
     """Send a published message to the subscribers of all other nodes, or of those of this shard."""
     publication = Publication(channel, message, is_for_shard)
-    if server.held_replies.is_on and channel != HELLO_CHANNEL.encode():
+    if server.held_replies.is_active and channel != HELLO_CHANNEL.encode():
         server.held_replies.hold_publication(publication)
     else:
         send_publication(server, publication)

@@ -8,7 +8,7 @@ absence     An asynchronous primary of a cluster that was stopped during a burst
 """
 
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, GATED, PRIMARY, WITHHELD, Client
-from trivet_node.server.cluster import holds_writes, owns_slots, send_publication
+from trivet_node.server.cluster import holds_writes, is_claim_in_doubt, owns_slots, send_publication
 from trivet_node.server.persistence import aof, aof_history, full_disk
 from trivet_node.server.propagation import release_stream
 from trivet_node.server.replication import bookmarks, witnesses
@@ -29,7 +29,7 @@ def prepare(server: Server) -> None:
     if file.refusal() or file.unsaved.has_member_failed:
         full_disk.follow(server, close_held)
     _feed_replication(server)
-    if not held.is_drained() and holds_writes(server):
+    if not held.is_drained() and is_claim_in_doubt(server):
         withhold(server, [each for each in held.held_clients() if each.flags & WITHHELD == 0])
     if held.is_active or server.local_member.name:
         end_burst(server)
@@ -107,9 +107,8 @@ def _feed_replication(server: Server) -> None:
 def _is_full(server: Server) -> bool:
     """A node that refuses writes reads on, so that its clients get the error."""
     held, file = server.held_replies, server.aof
-    is_full = held.is_active and held.is_full(
-        file.buffer.size_bytes if file.is_syncing else 0, server.replication.history.offset
-    )
+    buffer_bytes = file.buffer.size_bytes if file.is_syncing and file.must_sync else 0
+    is_full = held.is_full(buffer_bytes, server.replication.history.offset)
     return is_full and not held.is_stalled and not file.unsaved.reason
 
 

@@ -44,7 +44,7 @@ def propagate(server: Server, writer: Client | None = None) -> None:
         # A replica relays the stream of its primary instead.
         if server.role.is_primary:
             feed_stream(server, data, server.propagation.has_write)
-    # Not for the greetings that sentinels publish on a replica.
+    # Not for the hello messages that sentinels publish on a replica.
     if server.propagation.has_write or writer is None or writer.flags & PRIMARY != 0:
         server.aof.await_buffer()
     server.propagation.has_write = False

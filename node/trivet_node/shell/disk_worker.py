@@ -46,7 +46,7 @@ class DiskWorker:
         self.run(each for each in [call])
 
     def finish(self) -> None:
-        """Block until the work has ended. Sentinels and the primary get answers meanwhile, unless the disk hangs."""
+        """Block until the work has ended. Other servers get answers meanwhile, unless the disk hangs."""
         while self._work is not None:
             with contextlib.suppress(TimeoutError):
                 ended = cast(socket.socket, self._thread)

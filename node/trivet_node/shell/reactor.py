@@ -43,6 +43,7 @@ from trivet_node.server.connections.limits import connection_refusal, exceeds_ou
 from trivet_node.server.drivers import SocketControl
 from trivet_node.server.execution.tracking import send_broadcasts
 from trivet_node.server.failover.patience import client_to_notify, continue_period, end_period
+from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import CHECK_BUSY
 from trivet_node.server.synchronous.leases import grant_while_busy
 from trivet_node.shell.other_tasks import OtherTasks
@@ -270,9 +271,12 @@ class Reactor(SocketControl):
             self._answers_sentinels = False
 
     def answer_during_disk_wait(self) -> None:
+        server = self.engine.server
         self.answer_sentinels()
-        if self.engine.server.local_member.name:
+        if server.local_member.name:
             self._grant_leases(b"MEMBER")
+        if server.cluster is not None and server.shutdown.state != FINISHED:
+            server.serve_during_command(server.drivers.cluster_bus.serve_while_busy)
 
     def answer_primary(self) -> None:
         self._grant_leases(b"BUSY")
@@ -579,7 +583,7 @@ class Reactor(SocketControl):
 
     def _read_unless_throttled(self, entry: ClientSocket) -> None:
         server = self.engine.server
-        if server.held_replies.is_active and output.throttle(server, entry.client):
+        if (server.held_replies.is_active or server.aof.must_sync) and output.throttle(server, entry.client):
             self._watch(entry, entry.events & ~READABLE)
         else:
             self._read(entry)

@@ -141,16 +141,64 @@ def test_an_automatic_rewrite_delays_no_read_and_changes_no_role(simulate, shape
 
 
 @pytest.mark.parametrize("command", ["BGREWRITEAOF", "BGSAVE", "CONFIG REWRITE"])
-@pytest.mark.parametrize("role", ["primary", "replica"])
-def test_a_command_that_waits_for_the_disk_changes_no_role(simulate, role, command):
-    stage = Stage(simulate(DURABLE))
+@pytest.mark.parametrize(
+    ("shape", "role"), [("group", "primary"), ("group", "replica"), ("asynchronous cluster", "primary")]
+)
+def test_a_command_that_waits_for_the_disk_changes_no_role(simulate, shape, role, command):
+    stage = Stage(simulate(SHAPES[shape]))
     since_ms = stage.system.world.now_ms
     slow_down(stage.system, 800)
-    writer = Caller(stage.system, stage.primary, "INCR", "n")
+    writer = Caller(stage.system, stage.primary, "INCR", "{b}n")
     stage.call(getattr(stage, role), *command.split(), limit_ms=10_000)
     stage.run(12_000)
     assert not logged_since(stage.system, since_ms, *UPHEAVALS)
     assert writer.replies == list(range(1, len(writer.replies) + 1))
+
+
+@pytest.mark.parametrize("sync_ms", [5, 100])
+@pytest.mark.parametrize("shape", ["cluster", "asynchronous cluster"])
+def test_the_writes_that_wait_for_the_disk_get_their_replies_in_a_handover(simulate, shape, sync_ms):
+    system = simulate(SHAPES[shape])
+    primary, replica = system.shards[0]
+    slow_down(system, sync_ms)
+    writers = [Caller(system, primary, "INCR", "b", pause_ms=pause_ms) for pause_ms in range(6)]
+    system.world.run(1000)
+    system.call(replica, "CLUSTER", "FAILOVER")
+    system.expect(lambda: all(str(each.replies[-1]).startswith("MOVED") for each in writers), "the redirections")
+    counts = sorted(reply for each in writers for reply in each.replies if isinstance(reply, int))
+    assert counts == list(range(1, int(system.call(replica, "GET", "b")) + 1))
+
+
+@pytest.mark.parametrize("fault", ["full", "hanging"])
+def test_a_replica_with_a_failed_disk_answers_reads(simulate, fault):
+    system = simulate(SHAPES["asynchronous group"])
+    primary, replica = system.nodes
+    if fault == "full":
+        replica.storage.write_error = errno.ENOSPC
+    else:
+        replica.storage.sync_ms = 4 * HANG_MS
+    system.call(primary, "SET", "k", "v" * 200)
+    system.world.run(REPLY_MS)
+    assert [system.call(replica, *each, limit_ms=REPLY_MS) for each in (("STRLEN", "k"), ("DBSIZE",))] == [200, 1]
+
+
+def test_a_subscriber_on_another_node_hears_of_no_write_that_the_disk_lacks(simulate):
+    system = simulate(SHAPES["asynchronous cluster"])
+    primary, other = system.shards[0][0], system.shards[1][0]
+    heard = []
+
+    async def listen():
+        async with system.operator.connection(other) as connection:
+            await connection.call("SUBSCRIBE", "news")
+            heard.append(await connection.receive())
+
+    system.operator.begin(listen())
+    system.world.run(REPLY_MS)
+    primary.storage.sync_ms = 10 * REPLY_MS
+    send(system, primary, ("SET", "b", 1), ("PUBLISH", "news", "written"))
+    system.world.run(9 * REPLY_MS)
+    assert not heard
+    system.expect(lambda: heard, "the message")
 
 
 def hang(stage, node):

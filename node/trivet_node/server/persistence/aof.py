@@ -117,11 +117,14 @@ def flush(server: Server) -> None:
     if server.role.is_primary:
         # Its annotations count too: a bookmark can name the offset of one.
         aof.await_buffer()
-    # The primary and the members of a synchronous shard have each write in their files before anyone sees it.
-    at_once = server.held_replies.is_active or len(server.local_member.name) != 0
-    _carry_out(server, aof.flush(server.monotonic_ms, server.snapshots.in_progress, at_once))
+    _carry_out(server, aof.flush(server.monotonic_ms, server.snapshots.in_progress, _awaits_file(server)))
     if not aof.is_syncing and aof.is_collecting(server.monotonic_ms):
         server.drivers.cron.tick_by(aof.sharing.delay_end_ms)
+
+
+def _awaits_file(server: Server) -> bool:
+    """Return whether replies, or the acknowledgements of this member, wait until the file has each write."""
+    return server.held_replies.is_active or len(server.local_member.name) != 0
 
 
 def write_now(server: Server, on_disk: bool = False) -> None:
@@ -195,8 +198,8 @@ def rewrite_if_due(server: Server) -> None:
     if is_possible and aof.is_rewrite_due(server.monotonic_ms) and not server.debug.cron_paused:
         if not aof.is_rewrite_scheduled():
             server.log.notice(f"Starting automatic rewriting of AOF on {aof.growth()}% growth")
-        # Without held replies, acknowledged writes would be only in memory during the switch of the files.
-        start_rewrite(server, waits=not server.held_replies.is_active)
+        # Otherwise acknowledged writes would be only in memory during the switch of the files.
+        start_rewrite(server, waits=not (aof.must_sync or _awaits_file(server)))
 
 
 def file_switched(server: Server, failure: str) -> None:

@@ -19,8 +19,7 @@ _TRIAL_EVERY_MS: Final = 250
 def follow(server: Server, close_held: Callable[[Server], None]) -> None:
     """Begin or end the hiding of unsaved writes. Call this after each attempt to write, before any output leaves."""
     aof, unsaved = server.aof, server.aof.unsaved
-    is_strict = server.role.is_primary and server.held_replies.is_active
-    reason = (aof.write_error() or _trial_error(server)) if is_strict else ""
+    reason = (aof.write_error() or _trial_error(server)) if server.held_replies.is_active else ""
     unsaved.has_member_failed = False
     if reason and not unsaved.reason:
         server.log.warning(

@@ -91,9 +91,9 @@ def close_held(server: Server) -> None:
 def step_down(server: Server) -> None:
     """Close the clients that wait, and wait for no members any more. Call this before a primary becomes a replica."""
     if not server.held_replies.is_on:
-        # A cluster may have replaced this node before its replica got the writes that still wait for the disk.
+        # Replicas get a write only when it enters the file, so the successor certainly lacks those in the buffer.
         for client in server.held_replies.held_clients() if server.cluster is not None else []:
-            if client.aof_write > server.aof.stored_write():
+            if client.aof_write >= server.aof.next_write:
                 server.close_client(client, CLOSE_NOW)
         return
     close_held(server)

@@ -82,6 +82,17 @@ def test_always_ends_the_node_after_a_failed_sync() -> None:
         aof.sync_ended(node.server, "Input/output error")
 
 
+def test_writes_that_were_acknowledged_without_an_fsync_are_not_on_disk_before_it_has_ended() -> None:
+    node = node_with_aof(appendfsync="no")
+    node.run("SET a 1")
+    aof.flush(node.server)
+    node.run("CONFIG SET appendfsync always")
+    aof.flush(node.server)
+    assert not node.server.aof.require_syncs(True)
+    aof.sync_ended(node.server, "")
+    assert node.server.aof.require_syncs(True)
+
+
 def test_every_second_syncs_beside_the_event_loop() -> None:
     node = node_with_aof()
     client = node.connect()
