@@ -5,7 +5,7 @@ with two points: the one in the state file, and the shard's watermark, which the
 watermark shows that the whole disk was rolled back. Inodes, times and owners of files do not count.
 
 judge() has the table. The machine asks it at the start, and again whenever it hears of the shard, until a majority of
-the voters or the serving primary has answered. Until then, the node proposes nothing.
+the voters or the serving primary has answered. Until then, the node neither proposes nor serves.
 """
 
 import json

@@ -72,6 +72,8 @@ class Facts:
     has_granted_lease: bool = False
     # A majority of the voters is connected.
     has_voters: bool = True
+    # The node has compared its data with the shard since its start: see identity.py.
+    has_compared: bool = True
     # replica-priority is not 0.
     may_take_over: bool = True
     # The proposals for a first version and for other voters, if the sentinels are ready for them.
@@ -166,7 +168,7 @@ class InSyncSet:
     def step(self, facts: Facts) -> None:
         if facts.decided != self.configuration:
             self._learn(facts.decided)
-        if (self._had_role or self.state is State.LEADS) and not facts.is_primary:
+        if not facts.has_compared or ((self._had_role or self.state is State.LEADS) and not facts.is_primary):
             self._is_confirmed = False
         self._had_role = facts.is_primary
         decided, earlier = self.configuration, self.proposal

@@ -401,6 +401,7 @@ class SyncMachine:
             node.peers,
             has_granted_lease=node.now_ms < self._leases_end_ms(),
             has_voters=voting.has_majority(),
+            has_compared=self._start is None,
             may_take_over=node.may_take_over,
             first=voting.first(in_sync.myself, self._random) if may_begin else None,
             new_voters=voting.wanted_voters(),

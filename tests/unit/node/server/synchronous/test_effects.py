@@ -607,3 +607,16 @@ def test_a_restarted_primary_whose_earlier_proposal_wins_proposes_again():
     node.step()
     assert "a new primary waits for its leases to end" not in steps(node.learn(BOTH.successor(A, (A, B, C))))
     assert (node.in_sync.state, node.proposal().members) == (State.PROMOTING, (A, B, C))
+
+
+def test_a_restarted_candidate_that_has_won_serves_only_after_it_has_compared_with_the_voters():
+    """D1. It hears of its victory from a replica, and its disk may have been rolled back since."""
+    node = Node(B)
+    node.machine.restore(Start(SavedState(B.node, B.data_id, BOTH, is_candidate=True, is_durable=True)))
+    node.step()
+    node.learn(BOTH.successor(B, (B,)))
+    node.step(now_ms=LATE_MS)
+    assert (node.in_sync.state, node.proposal()) == (State.PROMOTING, None)
+    node.meet_sentinels().step()
+    node.win()
+    assert node.in_sync.state is State.LEADS
