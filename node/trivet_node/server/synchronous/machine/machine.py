@@ -146,7 +146,7 @@ class SyncMachine:
         start, record, myself = self._start, self.voting.decided(), self.in_sync.myself
         warning = self._judge(start) if start is not None and start.saved.node_id == myself.node else ""
         # A copy of the primary's directory has its IDs, and must not resume while the primary works.
-        if record is not None and record.members and self.voting.has_majority(as_primary=record.primary == myself):
+        if record is not None and self.voting.has_majority(as_primary=record.primary == myself):
             self._start = None
         return warning
 

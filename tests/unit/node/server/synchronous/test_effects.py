@@ -22,7 +22,7 @@ from trivet_node.server.synchronous.machine.handshake import HandshakeMessage
 from trivet_node.server.synchronous.machine.identity import SavedState, Start
 from trivet_node.server.synchronous.machine.in_sync_set import Peer, State, member_name
 from trivet_node.server.synchronous.machine.machine import SyncMachine
-from trivet_wire.record.messages import Member, Record, Report, Vote
+from trivet_wire.record.messages import Member, Record, Report, Vote, Watermark
 
 A, B, C = (Member(name, "1", f"{name}:1") for name in "abc")
 VOTERS = ("x-1", "y-1", "z-1")
@@ -618,5 +618,16 @@ def test_a_restarted_candidate_that_has_won_serves_only_after_it_has_compared_wi
     node.step(now_ms=LATE_MS)
     assert (node.in_sync.state, node.proposal()) == (State.PROMOTING, None)
     node.meet_sentinels().step()
+    node.win()
+    assert node.in_sync.state is State.LEADS
+
+
+def test_a_node_that_was_behind_when_the_mode_ended_can_begin_it_again():
+    """D1. It has copied an asynchronous primary since its start, so the data of that start no longer count."""
+    node = Node(B, BOTH, is_mode_on=False).meet_sentinels()
+    node.voting.learn(ENDED, Watermark(ENDED.version - 1, 500, ("history",)))
+    node.machine.restore(Start(SavedState(B.node, B.data_id, BOTH, is_durable=True), reached={"history": 100}))
+    node.step()
+    node.step(is_mode_on=True, is_primary=True)
     node.win()
     assert node.in_sync.state is State.LEADS
