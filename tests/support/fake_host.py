@@ -234,10 +234,6 @@ class FakeAof(AofControl):
         self._fail_if_asked()
         self.host.aof_files[-1] += b"".join(chunks)
 
-    def sync(self) -> None:
-        self._fail_if_asked()
-        self.host.aof_synced = b"".join(self.host.aof_files)
-
     def start_sync(self) -> None:
         self.host.actions.append("start sync")
         if self.host.has_instant_syncs:
@@ -245,7 +241,9 @@ class FakeAof(AofControl):
 
     def finish_sync(self) -> None:
         assert self.host.server is not None
-        if self.host.server.aof.is_syncing:
+        if self.host.server.aof.is_syncing and self.host.aof_errors:
+            aof.sync_ended(self.host.server, self.host.aof_errors.pop(0).strerror)
+        elif self.host.server.aof.is_syncing:
             self.host.aof_synced = b"".join(self.host.aof_files)
             aof.sync_ended(self.host.server, "")
 

@@ -13,7 +13,7 @@ Every error of the disk goes through failed():
 
     failed effect       result
     WRITE               the buffer stays; clients cannot write until a retry succeeds; see also full_disk.py
-    SYNC, START_SYNC    the files have a gap; clients cannot write until a rewrite has closed it; with `always`, EXIT
+    START_SYNC          the files have a gap; clients cannot write until a rewrite has closed it; with `always`, EXIT
     START_REWRITE       the old files stay; a rewrite that is needed is tried again, within a minute
     USE_SNAPSHOT        a rewrite writes the base file instead
 
@@ -43,12 +43,12 @@ ON: Final = 2
 # The kinds of effects.
 # Append the buffer to the file for commands.
 WRITE: Final = 0
-# Sync that file while the node waits. No other sync may be running.
-SYNC: Final = 1
-# Sync it in the background, then call sync_ended().
-START_SYNC: Final = 2
+# Sync that file in the background, then call sync_ended().
+START_SYNC: Final = 1
 # Write a base file in the background, then call rewrite_ended(). Later entries belong into a new file for commands.
-START_REWRITE: Final = 3
+START_REWRITE: Final = 2
+# Name that new file in the manifest, in the background. Open it, and call file_switched().
+SWITCH_FILE: Final = 3
 STOP_REWRITE: Final = 4
 # Replace all files by the snapshot whose path is the text, then call opened().
 USE_SNAPSHOT: Final = 5
@@ -59,8 +59,6 @@ BEGIN_FILE: Final = 7
 EXIT: Final = 8
 # Log the text as a warning.
 WARN: Final = 9
-# Name that new file in the manifest, in the background. Open it, and call file_switched().
-SWITCH_FILE: Final = 10
 
 ALWAYS: Final = "always"
 EVERY_SECOND: Final = "everysec"
@@ -405,12 +403,12 @@ class AofMachine:
         return False
 
     def write_now(self, on_disk: bool) -> list[AofEffect]:
-        """Write the buffer, and sync it if `on_disk`, whatever the policy is. Nothing may run in the background."""
+        """Write the buffer, and start its fsync if `on_disk`, whatever the policy is."""
         effects = [AofEffect(WRITE)] if self.buffer else []
-        return [*effects, AofEffect(SYNC)] if on_disk and self.is_recording() else effects
+        return [*effects, AofEffect(START_SYNC)] if on_disk and self.is_recording() else effects
 
     def begin_sync(self, now_ms: int) -> bool:
-        """Call this before a SYNC or START_SYNC. Return False if all that is written is on disk already."""
+        """Call this before a START_SYNC. Return False if all that is written is on disk already."""
         assert self._sync is None
         if self._synced_write >= self.next_write - 1:
             return False
@@ -502,8 +500,6 @@ class AofMachine:
         """Handle the success of an effect."""
         if effect.kind == WRITE:
             return self._written()
-        if effect.kind == SYNC and self._sync is not None:
-            return self.sync_ended("", now_ms)
         if effect.kind == START_REWRITE:
             self.is_rewriting = True
             self.rewrites.started(now_ms)
@@ -526,7 +522,7 @@ class AofMachine:
         if effect.kind == USE_SNAPSHOT:
             text = f"Can't use the primary's snapshot as AOF base file: {reason}. Writing a new one."
             return [AofEffect(WARN, text), *self._close_file()]
-        if effect.kind in (SYNC, START_SYNC):
+        if effect.kind == START_SYNC:
             return self.sync_ended(reason, now_ms)
         if effect.kind != WRITE:
             return [AofEffect(WARN, f"Error in a closed AOF file: {reason}")]

@@ -226,10 +226,6 @@ class AofControl:
         """Append to the file. Raises OSError; then nothing is appended."""
         raise NotImplementedError
 
-    def sync(self) -> None:
-        """Write everything to disk, and block the node until then. Raises OSError."""
-        raise NotImplementedError
-
     def start_sync(self) -> None:
         """Write everything to disk beside the event loop. At the end aof.sync_ended() is called. Raises OSError."""
         raise NotImplementedError

@@ -250,9 +250,6 @@ class AofFiles(AofControl):
         self._checksums.written(checksum)
         server.aof.count_annotations(len(lines))
 
-    def sync(self) -> None:
-        self._syncer.call(partial(self._disk.sync, self._open_file(), only_data=True))
-
     def start_sync(self) -> None:
         self._syncer.start(self._syncing(self._open_file()))
 

@@ -34,7 +34,6 @@ from trivet_node.persistence.aof import (
     START_SYNC,
     STOP_REWRITE,
     SWITCH_FILE,
-    SYNC,
     USE_SNAPSHOT,
     WAITS_FOR_BASE,
     WARN,
@@ -73,8 +72,8 @@ def _perform(server: Server, effect: AofEffect) -> None:
     kind = effect.kind
     if kind == WRITE:
         _write(server)
-    elif kind in (SYNC, START_SYNC):
-        _sync(server, in_background=kind == START_SYNC)
+    elif kind == START_SYNC:
+        _start_sync(server)
     elif kind == START_REWRITE:
         _start_child(server)
     elif kind == SWITCH_FILE:
@@ -136,6 +135,8 @@ def write_now(server: Server, on_disk: bool = False) -> None:
         server.drivers.aof.finish_sync()
     aof.await_buffer()
     _carry_out(server, aof.write_now(on_disk))
+    if on_disk and aof.is_syncing:
+        server.drivers.aof.finish_sync()
 
 
 def _finish_work(server: Server) -> None:
@@ -396,13 +397,9 @@ def continue_after_finish(server: Server) -> None:
         aof_history.begin(server, aof_marks.START, int(server.keyspace.now_ms))
 
 
-def _sync(server: Server, *, in_background: bool) -> None:
-    if not server.aof.begin_sync(server.monotonic_ms):
-        return
-    if in_background:
+def _start_sync(server: Server) -> None:
+    if server.aof.begin_sync(server.monotonic_ms):
         server.drivers.aof.start_sync()
-    else:
-        server.drivers.aof.sync()
 
 
 def _write(server: Server) -> None:
