@@ -535,8 +535,8 @@ class AofMachine:
         self._set_errors(self._file.write_error, reason)
         self._file.gap_until_rewrite = self.rewrites.number + 1
         if self._config.appendfsync == ALWAYS:
-            # Nobody knows which writes the disk has now, so clients could read what a restart would lose.
-            self.buffer.clear()
+            # Nobody knows which writes the disk has now, so clients could read what a restart would lose. The
+            # buffer stays: a later line, such as one for the history, names an offset that includes its writes.
             text = "Writes cannot be made durable, as the AOF fsync policy is 'always'. Exiting..."
             effects += [AofEffect(WARN, text), AofEffect(EXIT)]
         return effects

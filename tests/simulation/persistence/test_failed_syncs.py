@@ -5,6 +5,7 @@ import errno
 import pytest
 
 from tests.support.scripted_node import ScriptedWorld, StartFailed
+from trivet_deploy.internal.selftest.system import Deployment
 
 KEYS = [f"later{number}" for number in range(10)]
 
@@ -67,3 +68,20 @@ def test_a_start_after_a_clean_stop_writes_nothing_again(node):
     assert node.world.run_until(lambda: not node.is_up, 10_000)
     assert not any("again, because" in line for line in node.restart().log())
     assert any("again, because" in line for line in node.restart().log())
+
+
+@pytest.mark.long
+def test_a_replica_that_exits_after_a_failed_fsync_names_no_offset_beyond_its_file(simulate):
+    """It has applied a second write during that fsync, and notes the end of its link in the history while it exits."""
+    system = simulate(Deployment(appendfsync="always", settings={"aof-history-seconds": 60}))
+    primary, replica = system.nodes
+    system.world.run(2000)
+    replica.storage.sync_ms, replica.storage.sync_error = 20, errno.EIO
+    for key in ("first", "second"):
+        system.ask(primary, "SET", key, 1)
+        system.world.run(5)
+    system.expect(lambda: replica.exit_status == 1, "the exit")
+    replica.storage.sync_ms = replica.storage.sync_error = 0
+    replica.start()
+    system.wait_until_whole()
+    assert system.call(replica, "MGET", "first", "second") == [b"1", b"1"]
