@@ -42,7 +42,6 @@ from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.refusals import OVERTAKING, PASSING_ERRORS
 from trivet_node.scripting.shebang import ALLOW_OOM, ALLOW_STALE, NO_WRITES, UNDECLARED
 from trivet_node.server.connections import acl, first_replicas
-from trivet_node.server.persistence.full_disk import has_unsaved_writes
 from trivet_node.server.state import (
     CHECK_AOF,
     CHECK_BUSY,
@@ -234,6 +233,11 @@ def refused_as_unsaved(server: Server, client: Client, command: Command, argumen
     ):
         return errors.aof_not_written(unsaved.reason)
     return None
+
+
+def has_unsaved_writes(server: Server) -> bool:
+    """A disk can also fail a trial, with no write waiting."""
+    return server.aof.unsaved.reason != "" and (server.propagation.recent.has_unconfirmed or bool(server.aof.buffer))
 
 
 def _reads_unnamed_keys(client: Client, command: Command) -> bool:

@@ -34,11 +34,6 @@ def follow(server: Server, close_held: Callable[[Server], None]) -> None:
         server.changes.report()
 
 
-def has_unsaved_writes(server: Server) -> bool:
-    """A disk can also fail a trial, with no write waiting."""
-    return server.aof.unsaved.reason != "" and (server.propagation.recent.has_unconfirmed or bool(server.aof.buffer))
-
-
 def disk_error(server: Server) -> str:
     """Return why this node cannot write to its disk; empty if it can. An idle node must try to find that out."""
     try:

@@ -19,8 +19,7 @@ from trivet_node.command import CommandError
 from trivet_node.keyspace.slot_migration import keys_in_slot
 from trivet_node.search.catalog import Entry, decode_entries, encode_entries
 from trivet_node.search.turns import Turns
-from trivet_node.server.connections.admission import refused_write
-from trivet_node.server.persistence.full_disk import has_unsaved_writes
+from trivet_node.server.connections.admission import has_unsaved_writes, refused_write
 from trivet_node.server.search import deletion, queries, upkeep
 from trivet_node.server.search.changes import deletes_documents, plan_change, require_access
 from trivet_node.server.search.cluster.messages import (
