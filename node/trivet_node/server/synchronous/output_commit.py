@@ -162,7 +162,7 @@ def end_burst(server: Server) -> None:
         # A blocked client must soon learn that a member is silent (rule B7).
         held.want_leases()
     leases.request_if_due(server)
-    if held.has_timed_out():
+    if held.has_timed_out() and not slot_ledger.is_slow(server):
         _give_up(server)
     elif held.is_stalled and held.makes_progress():
         server.log.notice("The members acknowledge writes again. Accepting commands.")

@@ -55,7 +55,7 @@ def restore(server: Server, files: LoadedFiles) -> None:
     myself, history = machine.in_sync.myself, server.replication.history
     has_history = server.replication.backlog is not None
     offset = history.offset if has_history or myself.node != saved.node_id else saved.offset
-    machine.in_sync.loaded_offset = _BEYOND_ALL_OFFSETS if machine.is_edited else offset
+    machine.in_sync.set_loaded_offset(_BEYOND_ALL_OFFSETS if machine.is_edited else offset)
     if files.was_edited or files.was_repaired or (files.was_torn and myself.data_id != saved.data_id):
         # The next start no longer sees what has happened to the files.
         saved = attrs.evolve(saved, node_id=myself.node, data_id=myself.data_id, is_edited=machine.is_edited)

@@ -149,6 +149,9 @@ class InSyncSet:
         if is_candidate:
             self.request_promotion()
 
+    def set_loaded_offset(self, offset: int) -> None:
+        self.loaded_offset = offset
+
     def rename(self, myself: Member) -> None:
         self.myself = myself
 
