@@ -201,6 +201,20 @@ def test_a_subscriber_on_another_node_hears_of_no_write_that_the_disk_lacks(simu
     system.expect(lambda: heard, "the message")
 
 
+@pytest.mark.parametrize("shape", ["group", "cluster"])
+def test_a_failover_takes_at_most_eight_fsyncs_in_a_row(simulate, monkeypatch, shape):
+    """Each fsync takes the same time here, even if another one runs."""
+    system, sync_ms = simulate(SHAPES[shape]), 100
+    primary, replica = system.shards[0]
+    system.world.run(3000)
+    monkeypatch.setattr(SimulatedHost, "_wait_for_sync_s", lambda _, duration_ms: duration_ms / 1000)
+    slow_down(system, sync_ms)
+    killed_ms = system.world.now_ms
+    primary.kill()
+    assert system.world.run_until(lambda: system.call(replica, "SET", "b", 1) == b"OK", 30 * sync_ms, 5)
+    assert system.world.now_ms - killed_ms < 8 * sync_ms + REPLY_MS
+
+
 def hang(stage, node):
     """Let the next fsync of a node take long, and no later one."""
     node.storage.sync_ms = 4 * HANG_MS
