@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.operating import KEY, configure, demand, logged_at, run_until_info
-from tests.simulation.sync.stage import SLOT
+from tests.simulation.sync.stage import SLOT, leads
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 
 pytestmark = pytest.mark.long
@@ -138,3 +138,26 @@ def test_the_primary_fails_when_the_first_configuration_may_be_decided(simulate,
     system.wait_until_whole()
     assert system.call(primary, "GET", KEY) == b"old"
     assert any(path.startswith("replaced-") for path in replica.storage.files()) or not is_named
+
+
+def test_the_end_of_the_mode_does_not_bring_back_a_primary_whose_successor_is_cut_off(simulate):
+    system = simulate(Deployment(2, appendfsync="always"))
+    former, successor = system.shards[0]
+    system.world.cut([successor], system.nodes)
+    former.kill()
+    system.expect(lambda: leads(successor), "the failover")
+    assert system.call(successor, "SET", "b", 1) == b"OK"
+    former.start()
+    system.world.run(500)
+    for node in system.nodes:
+        demand(system, node, "CONFIG", "SET", "replication-mode", "async")
+        node.settings["replication-mode"] = "async"
+    system.world.run(500)
+    successor.kill()
+    system.world.run(5000)
+    assert system.call(former, "SET", "{b}other", 2, limit_ms=5000) != b"OK"
+    system.heal()
+    system.world.run(5000)
+    (primary,) = [node for node in system.shards[0] if node.is_primary]
+    assert system.call(primary, "GET", "b") == b"1"
+    assert system.info(primary).get("sync_state") != "active"

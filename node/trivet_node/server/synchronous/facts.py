@@ -1,5 +1,6 @@
 """Collects what the machine of synchronous replication needs to know about the running node."""
 
+from trivet_node.cluster.nodes import FAIL, same_shard
 from trivet_node.cluster.slot_ledger import missing_agreements
 from trivet_node.persistence.aof import ON
 from trivet_node.replication.failover import IN_PROGRESS
@@ -21,7 +22,7 @@ def collect(server: Server) -> NodeFacts:
         offset=replication.history.offset,
         address=_own_address(server),
         shard_id=shard_id(server),
-        is_mode_on=config.replication_mode == "sync",
+        is_mode_on=config.replication_mode == "sync" or _has_rival(server),
         may_take_over=config.replica_priority != 0,
         min_replicas=config.min_replicas_to_write if is_primary and config.min_replicas_max_lag else 0,
         peers=tuple(_peer(server, *item) for item in server.held_replies.acknowledgements.progress.items()),
@@ -41,6 +42,15 @@ def shard_id(server: Server) -> str:
 
 def lacks_slots(server: Server) -> bool:
     return server.cluster is not None and not server.cluster.state.myself.is_voter()
+
+
+def _has_rival(server: Server) -> bool:
+    """Return whether this node's predecessor has not stepped down yet. Without the mode, it could renew its claim."""
+    if server.cluster is None or server.role.is_replica or not server.synchronous.in_sync.members():
+        return False
+    myself = server.cluster.state.myself
+    others = [node for node in server.cluster.state.nodes.values() if node is not myself and same_shard(node, myself)]
+    return any(node.is_primary() and node.flags & FAIL == 0 for node in others)
 
 
 def _obstacle(server: Server) -> str:
