@@ -69,14 +69,14 @@ def throttle(server: Server, client: Client) -> bool:
     """Return whether the shell must read nothing from the client until it is in Server.pending again.
 
     While too much waits to be stored, that is so for each client that waits already or is sending a long value. The
-    others can add only one short read each. A member reads on, because its primary waits for it and needs its leases.
+    others can add only one short read each. Sentinels must get their answers, and so must the primary of a member.
     """
     if client.held_chunks != 0 and client.flags & CLOSE_AFTER_REPLY != 0:
         return True
     if client.flags & PRIMARY != 0:
         may_add_much = not server.local_member.name or server.aof.write_error() != ""
     else:
-        may_add_much = client.held_chunks != 0 or client.parser.has_long_bulk
+        may_add_much = client.held_chunks != 0 or (client.parser.has_long_bulk and not client.is_sentinel())
     if not may_add_much or not _is_full(server):
         return False
     server.held_replies.throttle(client)

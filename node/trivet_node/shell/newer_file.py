@@ -26,7 +26,7 @@ from trivet_node.server.persistence.aof_loading import AofError
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import state_file
 from trivet_node.shell import backups
-from trivet_node.shell.disk_worker import DiskWorker
+from trivet_node.shell.disk_worker import DiskWorker, Work
 from trivet_node.shell.replaced_data import ReplacedFiles
 from trivet_wire.host.host import Host
 from trivet_wire.units import MS_PER_S
@@ -171,6 +171,7 @@ class NewerFile:
 
     def follow_state(self) -> None:
         """Call this after a rewrite, and when the append-only file may have begun or ceased to get all writes."""
+        self._worker.finish()
         was_on, self._is_on = self._is_on, self._server.aof.state == ON
         if self._is_on and not was_on:
             self._folder = self._disk.absolute(self._config.appenddirname)
@@ -179,8 +180,8 @@ class NewerFile:
         elif was_on and not self._is_on:
             self._end()
         elif self._is_on and self._note is not None and self._is_own():
-            # A rewrite has replaced the base file.
-            self._write(self._with_snapshot(self._note))
+            # A rewrite has replaced the base file. Clients need not wait for that note.
+            self._worker.start(self._writing(self._with_snapshot(self._note)))
 
     def save_begins(self) -> None:
         self.follow_state()
@@ -209,15 +210,18 @@ class NewerFile:
             self._write(attrs.evolve(note, ended=self._sizes()))
 
     def _write(self, note: _Note) -> None:
+        self._worker.run(self._writing(note))
+
+    def _writing(self, note: _Note) -> Work:
         if note == self._note:
             return
-        path = self._path("snapshot")
+        path, before, self._note = self._path("snapshot"), self._note, note
         try:
-            self._worker.call(lambda: self._disk.replace_file(path, [json.dumps(attrs.asdict(note)).encode()]))
-            self._note = note
+            yield lambda: self._disk.replace_file(path, [json.dumps(attrs.asdict(note)).encode()])
         except OSError:
+            self._note = before
             # An outdated note could let an old snapshot win. Without one, the times of the files decide.
-            if self._note is not None and (self._note.ended or self._note.snapshots != note.snapshots):
+            if before is not None and (before.ended or before.snapshots != note.snapshots):
                 self._disk.delete_if_possible(path)
                 self._note = None
 

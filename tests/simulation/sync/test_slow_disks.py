@@ -1,12 +1,14 @@
 """A slow disk delays the writes that wait for it, and nothing else. Only a disk that hangs counts as failed."""
 
 import errno
+import zlib
 
 import pytest
 
 from tests.simulation.operating import send
 from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, Stage, leads
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
+from trivet_deploy.servers.simulated_host.disk import SimulatedDisk
 from trivet_deploy.servers.simulated_host.errors import os_error
 from trivet_deploy.servers.simulated_host.process import SimulatedHost
 from trivet_node.persistence.aof import HANG_MS
@@ -110,7 +112,9 @@ def test_an_idle_shard_keeps_its_roles(simulate, shape):
 
 
 @pytest.mark.parametrize("shape", ["group", "asynchronous cluster", "single node"])
-def test_an_automatic_rewrite_delays_no_read_and_changes_no_role(simulate, shape):
+def test_an_automatic_rewrite_delays_no_read_and_changes_no_role(simulate, monkeypatch, shape):
+    # The snapshot's note names the time of each new base file.
+    monkeypatch.setattr(SimulatedDisk, "modified_s", lambda _, path: float(zlib.crc32(path.name.encode())))
     system = simulate(SHAPES[shape])
     primary, since_ms = system.shards[0][0], system.world.now_ms
     for node in system.shards[0]:

@@ -300,6 +300,14 @@ def test_after_the_timeout_clients_are_closed_and_commands_refused(pair):
     assert pair.ask("GET k") == [b"1"]
 
 
+def test_too_much_unstored_data_stops_long_values_but_no_sentinel(pair):
+    writer, sentinel = (pair.send(f"CLIENT SETNAME {name}") for name in ("writer", "sentinel-1-cmd"))
+    for client in (writer, sentinel):
+        pair.read(pair.send(encode_request(["ECHO", "x" * 2000]), client))
+    pair.ask(encode_request(["SET", "k", bytes(HELD_MAX_BYTES + 1)]))
+    assert [output.throttle(pair.server, client) for client in (writer, sentinel)] == [True, False]
+
+
 def test_a_long_command_of_the_primary_is_no_silence_of_the_replica(pair):
     client = pair.send("INCR k")
     assert pair.read(client) == []
