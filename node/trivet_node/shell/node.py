@@ -11,6 +11,7 @@ from trivet_node.server import cluster, shutdown
 from trivet_node.server.connections.acl import load_configured_users
 from trivet_node.server.drivers import Drivers
 from trivet_node.server.failover import roles
+from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import Server
 from trivet_node.shell.aof import AofFiles
 from trivet_node.shell.background import BackgroundWork
@@ -133,7 +134,7 @@ class Node:
                 self._host, server, self._snapshots.path(), self._aof, self._snapshots.newer_file
             ):
                 return False
-        if loading.cancelled_caught:
+        if loading.cancelled_caught or server.shutdown.state == FINISHED:
             return True
         self.process.data_loaded()
         self._start_driver(nursery, partial(run_cron, self._host, self._cron))

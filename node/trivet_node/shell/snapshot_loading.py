@@ -14,6 +14,7 @@ from trivet_node.server.persistence.aof import close_unchanged
 from trivet_node.server.persistence.aof_loading import AofError
 from trivet_node.server.scripting import sharing
 from trivet_node.server.scripting.libraries import load_libraries
+from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_node.server.synchronous.state_file import LoadedFiles
@@ -59,6 +60,9 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles, ne
         return False
     if not await keep_foreign_keys(host, server):
         return False
+    if server.shutdown.state == FINISHED:
+        # The stop has come too late to cancel the load.
+        return True
     set_check(server, CHECK_LOADING, False)
     server.snapshots.loaded(int(server.keyspace.dirty))
     point = aof.history_point if reader is None else history_point(reader.aux_fields)

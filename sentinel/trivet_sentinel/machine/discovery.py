@@ -1,7 +1,7 @@
 """Finds the primary of a group outside a cluster, if the configured address is from before a failover.
 
 That happens when sentinels lose their state, for example because each start copies their file from a template. Until a
-sentinel has seen a primary at the address, the address is only the start of a search:
+sentinel has seen a primary at the address, or has learned a later epoch, the address is only the start of a search:
 
 - If the node there replicates an unknown node, that one is the next guess. A promotion would make a second primary.
 - If the node there does not answer, the hello message of another sentinel gives the next guess.

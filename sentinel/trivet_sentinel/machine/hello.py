@@ -208,6 +208,8 @@ def _remove_others_at(sentinel: Sentinel, group: Group, address: Address, run_id
 
 
 def _adopt_configuration(sentinel: Sentinel, group: Group, peer: Peer, message: Hello) -> None:
+    # The primary of a later epoch is no guess: see discovery.py.
+    group.has_seen_primary |= message.config_epoch > group.config_epoch
     group.config_epoch = message.config_epoch
     sentinel.save()
     same_primary = sentinel.same_address(group.current_primary().address, message.primary)

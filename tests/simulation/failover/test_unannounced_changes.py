@@ -322,3 +322,28 @@ def test_a_new_sentinel_that_has_met_a_brief_successor_agrees_with_the_others(si
     assert [each.state.groups[GROUP].config_epoch for each in others] == [0, 0]
     system.wait_until_whole()
     assert named(system) == {old.address}
+
+
+def test_a_new_sentinel_names_no_other_primary_in_an_epoch_that_it_has_learned(simulate):
+    """It starts during a handover, and learns the epoch while the primary of that epoch is a replica already."""
+    system = simulate(Deployment(replicas=2, mode="async"))
+    *others, new = system.sentinels
+    system.world.run(3000)
+    demand(system, others[0], "SENTINEL", "FAILOVER", GROUP)
+    system.expect(lambda: not system.nodes[0].is_primary, "the first failover")
+    system.wait_until_whole()
+    (primary,), (target,) = ([each for each in system.nodes[1:] if each.is_primary == role] for role in (True, False))
+    new.kill()
+    new.storage.wipe()
+    system.world.step_watchers.append(lambda _, step: "has not promoted the target" in step and target.pause())
+    demand(system, primary, "FAILOVER", "TO", target.address, target.port)
+    system.expect(lambda: not primary.is_primary, "the start of the handover")
+    repair = system.world.cut(others, [primary, target])
+    new.start()
+    run_until_logged(system, new, "+config-update-from")
+    target.resume()
+    system.world.run(500)
+    assert named(system) == {primary.address}
+    repair()
+    system.wait_until_whole()
+    assert named(system) == {each.address for each in system.nodes if each.is_primary}

@@ -7,6 +7,8 @@ import pytest
 
 from tests.simulation.sync.stage import REACTION_MS, Stage, leads
 from trivet_deploy.internal.selftest.system import Deployment
+from trivet_node.server import shutdown
+from trivet_node.shell import snapshot_loading
 from trivet_node.shell.in_sync import state_file_name
 from trivet_wire.host.disk import temporary_path
 
@@ -74,3 +76,17 @@ def test_a_member_neither_evicts_keys_by_itself_nor_loads_an_old_snapshot(stage:
     refusal = stage.call(stage.replica, "CONFIG", "SET", "replica-ignore-maxmemory", "no")
     assert "only the primary may evict" in str(refusal)
     assert "may lack acknowledged writes" in str(stage.call(stage.replica, "DEBUG", "RELOAD", "NOSAVE"))
+
+
+def test_a_primary_that_is_stopped_in_the_last_step_of_its_load_does_not_get_ready(simulate, monkeypatch):
+    async def stop(_host, server):
+        shutdown.start(server, frozenset())
+        return True
+
+    stage = Stage(simulate(Deployment()))
+    with monkeypatch.context() as patch:
+        patch.setattr(snapshot_loading, "keep_foreign_keys", stop)
+        stage.restart(stage.primary)
+    assert stage.primary.exit_status == 0
+    assert "Ready to accept connections" not in stage.primary.log()[-5:]
+    stage.check()
