@@ -76,3 +76,13 @@ def test_a_fault_and_an_order_excuse_a_change_only_until_the_system_is_calm(simu
     system.world.run(4000)
     with pytest.raises(BrokenRule, match="needless failover: a2"):
         hang(system, primary)
+
+
+def test_an_fsync_that_outlasts_its_fault_excuses_a_failover(simulate):
+    system = watched(simulate, SYNC)
+    primary, replica = system.nodes
+    primary.storage.sync_ms = 20_000
+    system.ask(primary, "SET", KEY, "x")
+    system.world.run(100)
+    primary.storage.sync_ms = 0
+    system.expect(lambda: replica.is_primary, "the failover")

@@ -21,6 +21,7 @@ from trivet_node.clients.pause import NOTHING
 from trivet_node.server.failover.roles import PROMOTED
 from trivet_wire.connection import Argument
 from trivet_wire.record.messages import Record
+from trivet_wire.units import US_PER_MS
 
 HEALTHY_FSYNC_MS: Final = 1000
 _SAMPLE_MS: Final = 50
@@ -86,7 +87,9 @@ class HealthyRoles:
         disk, host = server.storage, server.host
         if host is None or host.is_paused or host is not self._hosts.get(server):
             return True
-        if disk.write_error or disk.sync_error or disk.directory_error or disk.sync_ms > HEALTHY_FSYNC_MS:
+        # A slow fsync can outlast the fault that has made it slow.
+        rest_ms = host.syncs_until_us / US_PER_MS - self._world.now_ms if server.name in self._disturbed else 0
+        if disk.write_error or disk.sync_error or disk.directory_error or max(disk.sync_ms, rest_ms) > HEALTHY_FSYNC_MS:
             return True
         if isinstance(server, SimulatedNode) and (not server.is_ready or server.script_ms or server.change_ms):
             return True
