@@ -56,12 +56,7 @@ class DiskWorker:
     def _continue(self) -> None:
         work, self._work = self._work, None
         assert work is not None and self._thread is not None
-        try:
-            self._thread.finish()
-        except OSError as error:
-            self._advance(work, error)
-        else:
-            self._advance(work, None)
+        self._advance(work, _error_of(self._thread.finish))
 
     def _advance(self, work: Work, error: OSError | None) -> None:
         with contextlib.suppress(StopIteration):

@@ -146,10 +146,9 @@ def _finish_work(server: Server) -> None:
     server.drivers.aof.finish_rewrite()
 
 
-def flush_and_sync(server: Server) -> bool:
-    """Write and sync everything, whatever the policy is. Return whether a restart would find all data."""
+def flush_and_sync(server: Server) -> None:
+    """Write and sync everything, whatever the policy is."""
     write_now(server, on_disk=True)
-    return server.aof.has_everything(True)
 
 
 def started(server: Server, size_bytes: int, base_bytes: int) -> None:

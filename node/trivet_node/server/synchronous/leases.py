@@ -60,8 +60,13 @@ def grant_while_busy(server: Server, link: PrimaryLinkState, data: bytes, verdic
     state = None if server.cluster is None else server.cluster.state
     if state is not None and (state.is_saving or ledger_of(requests[-1]) not in ("", state.table.ledger)):
         return b""
-    answer = [b"REPLCONF", b"ACK", b"%d" % max(0, link.stored_offset), verdict, server.local_member.name.encode()]
-    return encode_command(answer + grant(server, requests[-1]))
+    return acknowledgement(server, link, verdict, grant(server, requests[-1]))
+
+
+def acknowledgement(server: Server, link: PrimaryLinkState, verdict: bytes, words: list[bytes]) -> bytes:
+    """Return `REPLCONF ACK offset verdict name` with further words."""
+    offset, name = max(0, link.stored_offset), server.local_member.name.encode()
+    return encode_command([b"REPLCONF", b"ACK", b"%d" % offset, verdict, name, *words])
 
 
 def give_up(server: Server) -> None:

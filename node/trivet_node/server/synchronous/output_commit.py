@@ -43,7 +43,7 @@ from trivet_node.server.slot_migration import slot_ledger
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import leases
 from trivet_wire.pushes import HELLO_CHANNEL
-from trivet_wire.replies import RESP2, encode_command
+from trivet_wire.replies import RESP2
 
 _HELLO: Final = HELLO_CHANNEL.encode()
 _NEVER_HELD: Final = PRIMARY | REPLICA | SENTINEL
@@ -297,14 +297,7 @@ def _grantable_request(server: Server, link: PrimaryLinkState) -> list[bytes] | 
     if link.client is not None and slot_ledger.is_slow(server):
         # The primary asks again.
         link.lease_request = None
-        answer = [
-            b"%d" % max(0, link.stored_offset),
-            b"SAVING",
-            server.local_member.name.encode(),
-            b"ASKED",
-            request[2],
-        ]
-        link.client.reply.raw(encode_command([b"REPLCONF", b"ACK", *answer]))
+        link.client.reply.raw(leases.acknowledgement(server, link, b"SAVING", [b"ASKED", request[2]]))
         server.mark_pending(link.client)
     return None
 
@@ -319,10 +312,9 @@ def _acknowledge(server: Server, link: PrimaryLinkState) -> None:
     if lease_request is None and (has_failed or offset <= link.stored_offset):
         return
     link.stored_offset = max(link.stored_offset, offset)
-    verdict = b"FAILED" if has_failed else b"MEMBER"
-    request = [b"REPLCONF", b"ACK", b"%d" % link.stored_offset, verdict, server.local_member.name.encode()]
+    words: list[bytes] = []
     if lease_request is not None:
-        request += leases.grant(server, lease_request)
+        words = leases.grant(server, lease_request)
         link.lease_request = None
-    client.reply.raw(encode_command(request))
+    client.reply.raw(leases.acknowledgement(server, link, b"FAILED" if has_failed else b"MEMBER", words))
     server.mark_pending(client)
