@@ -49,6 +49,7 @@ COMPILED = [
     *(f"sentinel/trivet_proxy/shell/{name}.py" for name in ("peer", "reactor", "wanted")),
     *(f"wire/trivet_wire/{name}.py" for name in ("build", "decimals", "errors", "glob", "option_keys", "pushes")),
     *(f"wire/trivet_wire/{name}.py" for name in ("quoting", "replies", "requests", "slots", "tracking", "units")),
+    "wire/trivet_wire/silence.py",
     *(f"wire/trivet_wire/commands/{name}.py" for name in ("arguments", "client", "connection")),
     "wire/trivet_wire/host/acceptor.py",
     "wire/trivet_wire/process/clock.py",

@@ -19,6 +19,7 @@ cluster_shards   parses CLUSTER SHARDS
 lineage          whether one data set contains all writes of another
 json_messages    reads the JSON that servers save and send to each other
 promotion        the rule that says which replica may replace a failed primary
+silence          for how long the other end of a link may be silent
 replaced_files   the files of data that a node has set aside
 tracking         the options of CLIENT TRACKING
 slots            maps keys to hash slots

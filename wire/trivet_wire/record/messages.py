@@ -13,7 +13,7 @@ from trivet_wire.json_messages import convert, load, load_checked, with_checksum
 
 PUSH: Final = b"record"
 VOTERS_MIN: Final = 3
-_OPTIONAL: Final = ("decided", "accepted", "proposal", "watermark", "working_primary")
+_OPTIONAL: Final = ("decided", "accepted", "proposal", "watermark", "working_primary", "misses_primary", "derives_limits")
 
 _T = TypeVar("_T")
 
@@ -85,6 +85,8 @@ class Request:
     proposal: Record | None = None
     # From the primary: remember this.
     watermark: Watermark | None = None
+    # From a member: a message of the primary is overdue, so find out whether it answers.
+    misses_primary: bool = False
 
 
 @attrs.frozen
@@ -100,6 +102,8 @@ class Report:
     # The IDs of the group's other sentinels.
     peers: tuple[str, ...] = ()
     down_after_ms: int = 0
+    # No user has chosen that time, so it is only the longest limit of silence: see silence.py.
+    derives_limits: bool = False
     # An operator wants these voters in place of those of `vote.decided`.
     wanted_voters: tuple[str, ...] = ()
     # The sentinel regards the receiver as the group's primary.
