@@ -13,7 +13,15 @@ from trivet_wire.json_messages import convert, load, load_checked, with_checksum
 
 PUSH: Final = b"record"
 VOTERS_MIN: Final = 3
-_OPTIONAL: Final = ("decided", "accepted", "proposal", "watermark", "working_primary", "misses_primary", "derives_limits")
+_OPTIONAL: Final = (
+    "decided",
+    "accepted",
+    "proposal",
+    "watermark",
+    "working_primary",
+    "misses_primary",
+    "derives_limits",
+)
 
 _T = TypeVar("_T")
 
@@ -102,8 +110,6 @@ class Report:
     # The IDs of the group's other sentinels.
     peers: tuple[str, ...] = ()
     down_after_ms: int = 0
-    # No user has chosen that time, so it is only the longest limit of silence: see silence.py.
-    derives_limits: bool = False
     # An operator wants these voters in place of those of `vote.decided`.
     wanted_voters: tuple[str, ...] = ()
     # The sentinel regards the receiver as the group's primary.
@@ -114,6 +120,8 @@ class Report:
     working_primary: str = ""
     # The latest that the sentinel knows. It changes with each write, so it causes no report of its own.
     watermark: Watermark | None = attrs.field(default=None, eq=False)
+    # No user has chosen `down_after_ms`, so it is only the longest limit of silence: see silence.py.
+    derives_limits: bool = False
 
 
 def version_of(record: Record | None) -> int:
