@@ -42,7 +42,6 @@ _SHORT_CHUNK_BYTES: Final = 8 * 1024
 # Keys or commands that are loaded before clients are served again.
 _COUNT_PER_STEP: Final = 1000
 _SLOW_COUNT_PER_STEP: Final = 10
-_SWITCH_POLL_S: Final = 0.01
 # The beginning of log lines.
 _NAME: Final = "Background AOF rewrite"
 
@@ -81,6 +80,7 @@ class AofFiles(AofControl):
         self._syncer = DiskWorker(host, reactor)
         self._organizer = DiskWorker(host, reactor)
         self._rewrite: Saving | None = None
+        self._switched = host.event()
         self._nursery: Nursery | None = None
 
     async def run(self) -> None:
@@ -105,10 +105,7 @@ class AofFiles(AofControl):
         server = self._server
         loading = FileLoading(self._host, server, self._directory, self._manifest, self._permitted_repair())
         for _ in loading.steps(count):
-            if delay:
-                await self._host.sleep(delay_s(delay, count))
-            else:
-                await self._host.sleep(0)
+            await self._host.sleep(delay_s(delay, count))
         self._manifest, self._checksums, self.history_point = loading.manifest, loading.checksums, loading.point
         change = loading.manifest.change
         self.was_edited, self.was_repaired = change == EDITED, change not in (EDITED, b"")
@@ -251,15 +248,8 @@ class AofFiles(AofControl):
         server.aof.count_annotations(len(lines))
 
     def start_sync(self) -> None:
-        self._syncer.start(self._syncing(self._open_file()))
-
-    def _syncing(self, file: BinaryIO) -> Work:
-        failure = ""
-        try:
-            yield partial(self._disk.sync, file, only_data=True)
-        except OSError as error:
-            failure = error.strerror or str(error)
-        aof.sync_ended(self._server, failure)
+        sync = partial(self._disk.sync, self._open_file(), only_data=True)
+        self._syncer.start_call(sync, lambda error: aof.sync_ended(self._server, _reason(error)))
 
     def finish_sync(self) -> None:
         if self._syncer.is_busy():
@@ -511,8 +501,9 @@ class AofFiles(AofControl):
             self._checksums.earlier[self._file_name] = self._checksums.last
             self._open_increment(name, is_new=False)
         except OSError as error:
-            failure = error.strerror or str(error)
+            failure = _reason(error)
         aof.file_switched(self._server, failure)
+        self._switched.set()
 
     def _waiting_name(self) -> str:
         """Return the name of the file for commands until the first base is complete. The manifest does not name it."""
@@ -530,8 +521,9 @@ class AofFiles(AofControl):
             except OSError as error:
                 self._server.log.warning(f"Can't read the new AOF base file {name}: {error.strerror}")
                 succeeded = False
-        while self._rewrite is rewrite and (self._server.aof.is_switching or self._organizer.is_busy()):
-            await self._host.sleep(_SWITCH_POLL_S)
+        if self._rewrite is rewrite and self._server.aof.is_switching:
+            self._switched = self._host.event()
+            await self._switched.wait()
         if self._rewrite is not rewrite:
             # stop_rewrite() has killed it.
             self._disk.delete_in_background(path)
@@ -617,3 +609,7 @@ class AofFiles(AofControl):
 
     def _total_bytes(self) -> int:
         return sum(self._size_of(file.name) for file in self._manifest.files())
+
+
+def _reason(error: OSError | None) -> str:
+    return "" if error is None else error.strerror or str(error)

@@ -2,22 +2,15 @@
 
 One poller watches all links, which are plain non-blocking sockets. serve() is due when it is readable, and at the
 machine's next deadline. A command that takes long calls serve_while_busy() meanwhile: the other nodes regard a silent
-node as failed. duty_tasks.py has the tasks.
-
-nodes.conf is saved in the background (nodes_file.py), and only what depends on a save waits for it:
-
-    messages    They wait here, in their order, because each one shows this node's epochs.
-    commands    One that changes the cluster's state calls wait_for_save(), and answers peers meanwhile.
-    clients     While ClusterState.is_saving, a primary acknowledges no write, and a member grants no lease.
+node as failed. duty_tasks.py has the tasks, and nodes_file.py saves nodes.conf.
 """
 
 import socket
-from collections import deque
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NoReturn, final
 
-from trivet_node.cluster.config_file import ConfigFileError, encode_config
+from trivet_node.cluster.config_file import ConfigFileError
 from trivet_node.cluster.effects import (
     Connect,
     Disconnect,
@@ -42,13 +35,13 @@ from trivet_node.server.search.cluster.usage import is_in_use
 from trivet_node.server.state import Server
 from trivet_node.shell.bus_guard import BusGuard
 from trivet_node.shell.bus_link import BusLink
+from trivet_node.shell.disk_worker import DiskWorker
 from trivet_node.shell.nodes_file import NodesFile
 from trivet_node.shell.other_tasks import Duty
 from trivet_node.shell.tls import NodeTls
-from trivet_node.values.progress import PROGRESS
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.host.file_lock import FileLock
-from trivet_wire.host.host import Host
+from trivet_wire.host.host import DiskThread, Host
 from trivet_wire.host.sockets import READABLE, WRITABLE, ListenError
 from trivet_wire.host.tasks import CancelScope
 from trivet_wire.requests import ProtocolError
@@ -123,7 +116,6 @@ class ClusterBus(ClusterBusControl):
         nodes_conf: FileLock,
     ) -> None:
         assert server.cluster is not None, "join_cluster() comes first"
-        self._path = nodes_conf.path
         self._host = host
         self._server = server
         self._machine: ClusterMachine = server.cluster
@@ -132,14 +124,9 @@ class ClusterBus(ClusterBusControl):
         tls.cluster = self._machine
         self._flush_clients = flush
         self._poller = host.open_poller()
-        self._file = NodesFile(host, nodes_conf, self._poller)
-        # The numbers of the last saves for which clients and messages wait.
-        self._clients_need = self._messages_need = 0
-        # The messages that wait, each with the number of its save, and their size.
-        self._held: deque[tuple[int, Send]] = deque()
-        self._held_bytes = 0
-        # Whether a save has failed. The process ends, but other tasks can still run once.
-        self._has_failed = False
+        self._disk_thread: DiskThread | None = None
+        self._worker = DiskWorker(host, self)
+        self._file = NodesFile(nodes_conf, self._machine.state, self._worker, self._send, self._exit)
         # Listeners and links by file descriptor, and links by number.
         self._listeners = {listener.fileno(): listener for listener in listeners}
         self._sockets: dict[int, BusLink] = {}
@@ -174,7 +161,8 @@ class ClusterBus(ClusterBusControl):
         for listener in self._listeners.values():
             listener.close()
         self._poller.close()
-        self._file.close()
+        if self._disk_thread is not None:
+            self._disk_thread.close()
 
     def serve(self) -> None:
         """Handle the ready sockets and the timer, and schedule the next call."""
@@ -196,14 +184,11 @@ class ClusterBus(ClusterBusControl):
 
     def perform(self, effect: Effect) -> None:
         if isinstance(effect, Send):
-            if self._file.ended < self._messages_need or self._has_failed:
-                self._hold(effect)
-            else:
-                self._send(effect.link, effect.data)
+            self._file.send_when_saved(effect)
         elif isinstance(effect, Disconnect):
             self._disconnect(effect.link)
         elif isinstance(effect, SaveConfig):
-            self._save(effect)
+            self._file.save(effect)
         elif isinstance(effect, ResetTimer):
             self._reset_timer()
         elif isinstance(effect, Connect) and self._start_task is not None:
@@ -246,8 +231,8 @@ class ClusterBus(ClusterBusControl):
         events = self._poller.poll(0)
         for descriptor, mask in events:
             link = self._sockets.get(descriptor)
-            if descriptor == self._file.descriptor:
-                self._end_save()
+            if self._disk_thread is not None and descriptor == self._disk_thread.fileno():
+                self._worker.go_on()
                 self._step(Tick())
                 continue
             if link is None:
@@ -418,14 +403,14 @@ class ClusterBus(ClusterBusControl):
         known = self._machine.state.links.get(link.number)
         return known is not None and known.node is not None
 
-    def _send(self, number: int, data: bytes) -> None:
-        link = self._links.get(number)
+    def _send(self, message: Send) -> None:
+        link = self._links.get(message.link)
         if link is None:
             return
         if link.check.is_open:
-            self._write(link, data)
+            self._write(link, message.data)
         else:
-            link.check.hold(data)
+            link.check.hold(message.data)
 
     def _write(self, link: BusLink, data: bytes) -> None:
         if not data:
@@ -446,56 +431,23 @@ class ClusterBus(ClusterBusControl):
         if known is not None:
             known.unsent_bytes = len(link.unsent)
 
-    def _save(self, effect: SaveConfig) -> None:
-        if self._has_failed:
-            raise SystemExit(1)
-        try:
-            number = self._file.save(encode_config(self._machine.state).encode(), effect.durably)
-        except OSError as error:
-            self._exit(error)
-        if effect.durably or effect.holds_messages:
-            self._clients_need = max(self._clients_need, number)
-        if effect.holds_messages:
-            self._messages_need = max(self._messages_need, number)
-        self._machine.state.is_saving = self._file.ended < self._clients_need
+    def watch_disk(self, thread: DiskThread, go_on: Callable[[], None]) -> None:
+        """Unlike the reactor's poller, this one is also served during a long command."""
+        self._disk_thread = thread
+        self._poller.register(thread.fileno(), READABLE)
 
-    def _hold(self, message: Send) -> None:
-        self._held.append((self._messages_need, message))
-        self._held_bytes += len(message.data)
-        while self._held_bytes > _UNSENT_MAX_BYTES:
-            self._end_save()
+    def answer_during_disk_wait(self) -> None:
+        """An answer could itself need a save, so NodesFile.wait_for_save() answers between its waits."""
 
     def wait_for_save(self) -> None:
-        while self._machine.state.is_saving:
-            if self._has_failed or self._file.wait_briefly():
-                self._end_save()
-            else:
-                PROGRESS.report()
+        self._file.wait_for_save()
 
     def finish_saves(self) -> None:
-        while self._file.is_working():
-            self._end_save()
+        self._worker.finish()
 
-    def _end_save(self) -> None:
-        """Block until the work in the background has ended, and send the messages that have waited for it."""
-        if self._has_failed:
-            raise SystemExit(1)
-        try:
-            self._file.finish()
-        except OSError as error:
-            self._exit(error)
-        self._machine.state.is_saving = self._file.ended < self._clients_need
-        while self._held and self._held[0][0] <= self._file.ended:
-            message = self._held.popleft()[1]
-            self._held_bytes -= len(message.data)
-            self._send(message.link, message.data)
-
-    def _exit(self, error: OSError) -> NoReturn:
-        """Without its epochs on disk, this node could vote twice, or claim slots that it has lost."""
-        # The node sends its last output as it ends, and none of that may depend on this save.
-        self._has_failed = self._machine.state.is_saving = True
-        self._host.log("warning", f"Fatal: can't update cluster config file {self._path}: {error.strerror}")
+    def _exit(self, reason: str) -> NoReturn:
+        self._host.log("warning", reason)
         if self._is_busy:
             # The running command could handle an exception, and then the node would continue.
             self._host.exit_now(1)
-        raise SystemExit(1) from error
+        raise SystemExit(1)

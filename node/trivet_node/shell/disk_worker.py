@@ -7,10 +7,9 @@ thread makes that call, and the generator goes on in a later burst, or gets the 
 import contextlib
 import socket
 from collections.abc import Callable, Generator
-from typing import cast
+from typing import Protocol, cast
 
 from trivet_node.persistence.aof import HANG_MS
-from trivet_node.shell.reactor import Reactor
 from trivet_wire.host.host import DiskThread, Host
 from trivet_wire.host.sockets import READABLE
 from trivet_wire.units import MS_PER_S
@@ -18,12 +17,18 @@ from trivet_wire.units import MS_PER_S
 Work = Generator[Callable[[], object], None, None]
 
 
+class EventLoop(Protocol):
+    def watch_disk(self, thread: DiskThread, go_on: Callable[[], None]) -> None: ...
+
+    def answer_during_disk_wait(self) -> None: ...
+
+
 class DiskWorker:
     """Does one piece of work at a time."""
 
-    def __init__(self, host: Host, reactor: Reactor) -> None:
+    def __init__(self, host: Host, loop: EventLoop) -> None:
         self._host = host
-        self._reactor = reactor
+        self._loop = loop
         self._thread: DiskThread | None = None
         # The work whose call the thread makes.
         self._work: Work | None = None
@@ -35,6 +40,10 @@ class DiskWorker:
         """Begin work that handles its own errors. Earlier work is finished first."""
         self.finish()
         self._advance(work, None)
+
+    def start_call(self, call: Callable[[], object], ended: Callable[[OSError | None], None]) -> None:
+        """Do what start() does, for a single call. `ended` gets its error."""
+        self.start(_reporting(call, ended))
 
     def run(self, work: Work) -> None:
         """Do work while the node's clients wait. Raises its errors."""
@@ -48,12 +57,20 @@ class DiskWorker:
     def finish(self) -> None:
         """Block until the work has ended. Other servers get answers meanwhile, unless the disk hangs."""
         while self._work is not None:
-            with contextlib.suppress(TimeoutError):
-                ended = cast(socket.socket, self._thread)
-                self._host.block_until_ready(ended, READABLE, HANG_MS / MS_PER_S, self._reactor.answer_during_disk_wait)
-            self._continue()
+            self.wait(HANG_MS / MS_PER_S)
+            self.go_on()
 
-    def _continue(self) -> None:
+    def wait(self, timeout_s: float) -> bool:
+        """Wait for the thread's call. Return whether it has ended."""
+        ended = cast(socket.socket, self._thread)
+        try:
+            self._host.block_until_ready(ended, READABLE, timeout_s, self._loop.answer_during_disk_wait)
+        except TimeoutError:
+            return False
+        return True
+
+    def go_on(self) -> None:
+        """Block until the thread's call has ended, and continue the work."""
         work, self._work = self._work, None
         assert work is not None and self._thread is not None
         self._advance(work, _error_of(self._thread.finish))
@@ -73,8 +90,17 @@ class DiskWorker:
         if self._thread is None:
             with contextlib.suppress(OSError):
                 self._thread = self._host.open_disk_thread()
-                self._reactor.watch_disk(self._thread, self._continue)
+                self._loop.watch_disk(self._thread, self.go_on)
         return self._thread
+
+
+def _reporting(call: Callable[[], object], ended: Callable[[OSError | None], None]) -> Work:
+    try:
+        yield call
+    except OSError as error:
+        ended(error)
+    else:
+        ended(None)
 
 
 def _error_of(call: Callable[[], object]) -> OSError | None:

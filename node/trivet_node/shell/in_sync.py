@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from trivet_node.config.settings import Config
 from trivet_node.server.drivers import InSyncControl
-from trivet_node.shell.disk_worker import DiskWorker, Work
+from trivet_node.shell.disk_worker import DiskWorker
 from trivet_wire.host.host import Host
 
 
@@ -25,15 +25,7 @@ class InSyncFile(InSyncControl):
         self._disk.replace_file(self._path, [text.encode()])
 
     def start_store(self, text: str, ended: Callable[[OSError | None], None]) -> None:
-        self._worker.start(self._storing(text, ended))
-
-    def _storing(self, text: str, ended: Callable[[OSError | None], None]) -> Work:
-        try:
-            yield lambda: self.store(text)
-        except OSError as error:
-            ended(error)
-        else:
-            ended(None)
+        self._worker.start_call(lambda: self.store(text), ended)
 
     def finish_store(self) -> None:
         self._worker.finish()

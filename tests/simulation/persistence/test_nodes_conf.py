@@ -154,7 +154,7 @@ def test_a_new_primary_neither_announces_its_epoch_nor_acknowledges_a_write_befo
             replies.append(system.ask(replica, "SET", KEY, "new"))
 
     demand(system, replica, "CLUSTER", "SAVECONFIG")
-    thread = replica.server.drivers.cluster_bus._file._thread
+    thread = replica.server.drivers.cluster_bus._disk_thread
     start, pieces = thread.start, []
 
     def start_late(work):
@@ -195,13 +195,13 @@ def test_no_output_follows_a_ledger_until_all_members_have_it_on_disk(simulate, 
     (primary, _), (target, _) = system.shards
     node = system.shards[0][member]
     demand(system, node, "CLUSTER", "SAVECONFIG")
-    file = node.server.drivers.cluster_bus._file
-    start = file._thread.start
+    thread = node.server.drivers.cluster_bus._disk_thread
+    start = thread.start
 
     def fail():
         raise OSError(errno.EIO, "Input/output error")
 
-    file._thread.start = lambda work: system.world.after(FSYNC_MS, lambda: start(fail if fails else work))
+    thread.start = lambda work: system.world.after(FSYNC_MS, lambda: start(fail if fails else work))
     reply = system.ask(primary, "CLUSTER", "SETSLOT", 0, "MIGRATING", target.state.myself.id)
     system.world.run(FSYNC_MS - 100)
     assert not reply.is_done
