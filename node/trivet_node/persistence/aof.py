@@ -119,9 +119,6 @@ class _OpenFile:
         self.gap_until_rewrite: int = 0
         # Since when the buffer waits for a running sync; 0 if it does not.
         self.waits_since_ms: int = 0
-        # The replication offsets of the last write, and of the last one that is on disk.
-        self.written_offset: int = 0
-        self.synced_offset: int = 0
         # The last annotations: the point of the replication history, and the time in Unix seconds.
         self.point: bytes = b""
         self.annotated_s: int = 0
@@ -141,12 +138,16 @@ class AofMachine:
         self.next_write: i64 = 1
         self.last_write: i64 = 0
         self._synced_write: i64 = 0
+        # The replication offsets that the files name after the last write, and after the last one on disk.
+        # stored_offset() and synced_offset() also count the part of the stream that the files omit.
+        self.written_offset: int = 0
+        self.offset_on_disk: int = 0
         self._sync: _Sync | None = None
         self.sync_began_ms: int = 0
         # Whether a write counts as stored only when it is on disk. flush() updates this.
         self.must_sync: bool = False
-        # See require_syncs(); -1 while the settings decide.
-        self._required_write: i64 = -1
+        # See require_syncs().
+        self._are_syncs_required: bool = False
         # The last write whose replies have not waited for its fsync.
         self._unsynced_reply_write: i64 = 0
         # See request_sync().
@@ -205,7 +206,11 @@ class AofMachine:
 
     def stored_offset(self, offset: int) -> int:
         """Return the replication offset of stored_write(), or -1. `offset` is the present one."""
-        return self._offset_of(self.stored_write(), offset)
+        if self.stored_write() < 0:
+            return -1
+        if self.stored_write() >= self.last_write:
+            return offset
+        return self.offset_on_disk if self.must_sync else self.written_offset
 
     def has_everything(self, on_disk: bool) -> bool:
         """Return whether a restart would find all data: after a crash, or with `on_disk` after a power failure."""
@@ -218,40 +223,23 @@ class AofMachine:
 
     def synced_offset(self, offset: int) -> int:
         """Return up to which replication offset the data is on disk, or -1. `offset` is the present one."""
-        return self._offset_of(self._synced_write if self.has_synced(0) else -1, offset)
-
-    def _offset_of(self, write: i64, offset: int) -> int:
-        if write < 0:
+        if not self.has_synced(0):
             return -1
-        if write >= self.last_write:
-            return offset
-        return self._file.synced_offset if write == self._synced_write else self._file.written_offset
-
-    def written_offset(self) -> int:
-        return self._file.written_offset
-
-    def offset_on_disk(self) -> int:
-        """Return the replication offset that the files on disk name. synced_offset() also counts what they omit."""
-        return self._file.synced_offset
+        return offset if self.has_synced(self.last_write) else self.offset_on_disk
 
     def require_syncs(self, is_required: bool) -> bool:
         """Sync each write whatever the settings say, or cease to. Return whether all stored writes are on disk."""
-        if not is_required:
-            self._required_write = -1
-        elif self._required_write < 0:
-            self._required_write = self._unsynced_reply_write if self.must_sync else self.last_write
-            self.must_sync = True
-        return is_required and self.has_synced(self._required_write)
+        self._are_syncs_required = is_required
+        self._set_must_sync(self.must_sync or is_required)
+        return is_required and self.has_synced(self._unsynced_reply_write)
 
     def are_syncs_required(self) -> bool:
-        return self._required_write >= 0
+        return self._are_syncs_required
 
-    def set_written_offset(self, offset: int) -> None:
-        self._file.written_offset = offset
-
-    def set_base_offset(self, offset: int) -> None:
-        """Record the replication offset of a first base file. It is on disk whenever the state is ON."""
-        self._file.written_offset = self._file.synced_offset = offset
+    def _set_must_sync(self, must_sync: bool) -> None:
+        if not self.must_sync:
+            self._unsynced_reply_write = self.last_write
+        self.must_sync = must_sync
 
     def has_point(self) -> bool:
         """Return whether the file for commands names a replication history."""
@@ -353,11 +341,9 @@ class AofMachine:
 
         `is_saving`: a BGSAVE runs. `at_once`: if writes count as stored without an fsync, do not wait for one.
         """
-        if not self.must_sync:
-            self._unsynced_reply_write = self.last_write
         policy = self._config.appendfsync
         is_paused = (is_saving or self.is_rewriting) and self._config.no_appendfsync_on_rewrite
-        self.must_sync = self._required_write >= 0 or (policy == ALWAYS and not is_paused)
+        self._set_must_sync(self._are_syncs_required or (policy == ALWAYS and not is_paused))
         is_due = policy == EVERY_SECOND and not is_paused and now_ms - self.sync_began_ms >= MS_PER_S
         if self.is_switching:
             return self.continue_switch(now_ms)
@@ -380,7 +366,7 @@ class AofMachine:
             return []
         if self._synced_write < self.next_write - 1:
             return [AofEffect(START_SYNC)]
-        self._sync = _Sync(self._synced_write, self._file.synced_offset, now_ms)
+        self._sync = _Sync(self._synced_write, self.offset_on_disk, now_ms)
         return [AofEffect(SWITCH_FILE)]
 
     def file_switched(self, failure: str, now_ms: int) -> list[AofEffect]:
@@ -404,6 +390,7 @@ class AofMachine:
 
     def write_now(self, on_disk: bool) -> list[AofEffect]:
         """Write the buffer, and start its fsync if `on_disk`, whatever the policy is."""
+        self.await_buffer()
         effects = [AofEffect(WRITE)] if self.buffer else []
         return [*effects, AofEffect(START_SYNC)] if on_disk and self.is_recording() else effects
 
@@ -412,7 +399,7 @@ class AofMachine:
         assert self._sync is None
         if self._synced_write >= self.next_write - 1:
             return False
-        self._sync = _Sync(self.next_write - 1, self._file.written_offset, now_ms)
+        self._sync = _Sync(self.next_write - 1, self.written_offset, now_ms)
         self.sync_began_ms = now_ms
         return True
 
@@ -437,7 +424,7 @@ class AofMachine:
         # Otherwise its file is closed.
         if sync.write <= self._synced_write:
             return [AofEffect(WARN, f"Error in a closed AOF file: {failure}")] if failure else []
-        self._synced_write, self._file.synced_offset = sync.write, sync.offset
+        self._synced_write, self.offset_on_disk = sync.write, sync.offset
         self.sharing.sync_ended(sync.write, now_ms - self.sync_began_ms, now_ms)
         return self._sync_failed(failure) if failure else []
 
@@ -496,19 +483,21 @@ class AofMachine:
             self.base_bytes = size_bytes
         return []
 
-    def done(self, effect: AofEffect, now_ms: int) -> list[AofEffect]:
-        """Handle the success of an effect."""
+    def done(self, effect: AofEffect, offset: int, now_ms: int) -> list[AofEffect]:
+        """Handle the success of an effect. `offset` is the current replication offset."""
         if effect.kind == WRITE:
+            self.written_offset = offset
             return self._written()
         if effect.kind == START_REWRITE:
             self.is_rewriting = True
             self.rewrites.started(now_ms)
             if self.state == WAITS_FOR_BASE:
                 # The base file will have all commands so far.
-                self._skip_write()
+                self._skip_write(offset)
             self.is_switching = self.state == ON
             return self._begin_file()
         if effect.kind == USE_SNAPSHOT:
+            self.written_offset = self.offset_on_disk = offset
             # The base file should consist of commands.
             self._is_rewrite_requested = not self._config.aof_use_rdb_preamble
         return []
@@ -564,9 +553,10 @@ class AofMachine:
         self._set_errors("", file.sync_error)
         return [AofEffect(WARN, "The append-only file can be written again.")]
 
-    def _skip_write(self) -> None:
+    def _skip_write(self, offset: int) -> None:
         """Let no one wait for the writes so far. They count as stored when the state is ON again."""
         self._synced_write = self.next_write
+        self.written_offset = self.offset_on_disk = offset
         self.next_write += 1
 
     def _rewrite_failed(self, now_ms: int) -> list[AofEffect]:
@@ -586,7 +576,7 @@ class AofMachine:
     def _close_file(self) -> list[AofEffect]:
         self.buffer.clear()
         self._notes = []
-        self._skip_write()
+        self._skip_write(0)
         self._set_errors("", "")
         self._file = _OpenFile()
         self.end_times()

@@ -35,6 +35,11 @@ from trivet_node.server.state import (
 _NOT_DERIVED: Final = CHECK_LOADING | CHECK_BUSY | CHECK_MEMORY
 
 
+def has_failed_disk(server: Server) -> bool:
+    """Return whether this node would refuse writes as a primary, because it cannot write its files."""
+    return server.checks & (CHECK_DISK | CHECK_AOF) != 0
+
+
 def set_check(server: Server, check: i64, is_on: bool) -> None:
     """Set or clear CHECK_LOADING, CHECK_BUSY or CHECK_MEMORY."""
     assert check & ~_NOT_DERIVED == 0

@@ -56,7 +56,7 @@ from trivet_node.keyspace.slot_migration import break_watches, drop_slots
 from trivet_node.replication.history import NO_ID
 from trivet_node.replication.primary_link import CONNECTED
 from trivet_node.replication.role import Cause
-from trivet_node.server.checks import update_expire_mode
+from trivet_node.server.checks import has_failed_disk, update_expire_mode
 from trivet_node.server.connections import pause
 from trivet_node.server.connections.pubsub import close_shard_channel, deliver, deliver_to_shard
 from trivet_node.server.failover import promotion, roles
@@ -65,7 +65,7 @@ from trivet_node.server.persistence import aof_history
 from trivet_node.server.propagation import propagate
 from trivet_node.server.replication import replaced_data
 from trivet_node.server.slot_migration import claims, exports, fencing, imports
-from trivet_node.server.state import CHECK_AOF, CHECK_DISK, CHECK_LOADING, Server
+from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous.machine.held_replies import Publication
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.places import HOST_ID, ZONE, published_name
@@ -285,11 +285,6 @@ def holds_writes(server: Server) -> bool:
 def is_claim_in_doubt(server: Server) -> bool:
     """Return whether writes wait because a replica may have replaced this node unawares. A handover is no such case."""
     return server.cluster is not None and server.cluster.state.unconfirmed_since_ms != NEVER and holds_writes(server)
-
-
-def has_failed_disk(server: Server) -> bool:
-    """Return whether this node would refuse writes as a primary, because it cannot write its files."""
-    return server.checks & (CHECK_DISK | CHECK_AOF) != 0
 
 
 def owns_slots(server: Server) -> bool:

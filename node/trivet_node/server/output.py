@@ -95,7 +95,7 @@ def _feed_replication(server: Server) -> None:
     file = server.aof
     # If the disk has failed, a replica needs all writes to take over.
     is_stream_held = file.is_collecting(server.monotonic_ms) and not file.data_at_risk()
-    server.flushed_offset = file.written_offset() if is_stream_held else server.replication.history.offset
+    server.flushed_offset = file.written_offset if is_stream_held else server.replication.history.offset
     if not is_stream_held:
         release_stream(server)
     if server.replication.stated_write >= 0:

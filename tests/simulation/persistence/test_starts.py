@@ -250,3 +250,16 @@ def test_a_new_directory_survives_a_power_failure(world):
     node.run("SET a 1")
     node.lose_power(loses_all_unsynced=True)
     assert node.restart().call("DBSIZE") == 1
+
+
+def test_the_next_successful_rewrite_removes_the_files_that_failed_ones_have_added(world):
+    """As in Redis, each attempt needs a file for the commands that its base lacks."""
+    node = world.start(aof_history_seconds=0)
+    for error in (errno.EIO, errno.EIO, 0):
+        node.run("INCR a")
+        node.run("BGREWRITEAOF")
+        node.storage.write_error = error
+        node.finish_rewrite()
+        node.storage.write_error = 0
+    assert [path for path in node.storage.files() if ".incr." in path] == ["appendonlydir/appendonly.aof.4.incr.aof"]
+    assert node.restart().run("GET a") == b"3"

@@ -13,6 +13,7 @@ from trivet_node.cluster import manual_failover
 from trivet_node.cluster.nodes import NEVER
 from trivet_node.replication.replicas import ONLINE
 from trivet_node.server import cluster
+from trivet_node.server.checks import has_failed_disk
 from trivet_node.server.failover import failover
 from trivet_node.server.replication.sentinels import report_handover
 from trivet_node.server.state import Server
@@ -55,7 +56,7 @@ def leave_failed_disk(server: Server) -> None:
     if server.cluster is None:
         return
     state = server.cluster.state
-    if not cluster.has_failed_disk(server) or not state.myself.is_voter() or state.follows_record:
+    if not has_failed_disk(server) or not state.myself.is_voter() or state.follows_record:
         state.disk_failed_ms = NEVER
         return
     now_ms = server.stopwatch.clock.monotonic_ms()

@@ -63,7 +63,7 @@ def _carry_out(server: Server, effects: list[AofEffect]) -> None:
         except OSError as error:
             _carry_out(server, aof.failed(effect, error.strerror or str(error), server.monotonic_ms))
         else:
-            _carry_out(server, aof.done(effect, server.monotonic_ms))
+            _carry_out(server, aof.done(effect, server.replication.history.offset, server.monotonic_ms))
 
 
 def _perform(server: Server, effect: AofEffect) -> None:
@@ -75,14 +75,14 @@ def _perform(server: Server, effect: AofEffect) -> None:
     elif kind == START_SYNC:
         _start_sync(server)
     elif kind == START_REWRITE:
-        _start_child(server)
+        if not files.start_rewrite():
+            raise OSError("no child process")
     elif kind == SWITCH_FILE:
         files.switch_file()
     elif kind == STOP_REWRITE:
         files.stop_rewrite()
     elif kind == USE_SNAPSHOT:
         files.replace_files(effect.text)
-        server.aof.set_base_offset(server.replication.history.offset)
     elif kind == CLOSE:
         files.close()
     elif kind == BEGIN_FILE:
@@ -92,13 +92,6 @@ def _perform(server: Server, effect: AofEffect) -> None:
     else:
         assert kind == WARN
         server.log.warning(effect.text)
-
-
-def _start_child(server: Server) -> None:
-    if not server.drivers.aof.start_rewrite():
-        raise OSError("no child process")
-    if server.aof.state == WAITS_FOR_BASE:
-        server.aof.set_base_offset(server.replication.history.offset)
 
 
 def _begin_file(server: Server) -> None:
@@ -133,7 +126,6 @@ def write_now(server: Server, on_disk: bool = False) -> None:
         if aof.is_switching:
             _carry_out(server, aof.continue_switch(server.monotonic_ms))
         server.drivers.aof.finish_sync()
-    aof.await_buffer()
     _carry_out(server, aof.write_now(on_disk))
     if on_disk and aof.is_syncing:
         server.drivers.aof.finish_sync()
@@ -413,7 +405,6 @@ def _write(server: Server) -> None:
     stopwatch = server.stopwatch
     started_us = stopwatch.clock.now_us()
     server.drivers.aof.write(aof.buffer.chunks())
-    aof.set_written_offset(server.replication.history.offset)
     release_stream(server)
     stopwatch.record_event_since(latency.AOF_WRITE, started_us)
     if aof.is_syncing:

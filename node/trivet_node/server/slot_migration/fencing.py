@@ -20,8 +20,9 @@ from trivet_node.cluster.state import ClusterState
 from trivet_node.command import CommandError
 from trivet_node.keyspace.slot_migration import keys_in_slot
 from trivet_node.replication.handshake import auth_arguments
+from trivet_node.server.checks import has_failed_disk
 from trivet_node.server.replication import replaced_data
-from trivet_node.server.state import CHECK_AOF, CHECK_DISK, CHECK_LOADING, Server
+from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.replies import encode_command
 from trivet_wire.slots import key_slot
 
@@ -162,7 +163,7 @@ def discard(server: Server, state: ClusterState, keys: list[tuple[int, bytes]]) 
     """Delete keys, each with its database, if this primary imports their slots. Raises CommandError if it cannot."""
     if keys and (not state.myself.is_primary() or server.role.is_replica):
         raise CommandError(b"TRYAGAIN The target is a replica")
-    if keys and server.checks & (CHECK_DISK | CHECK_AOF) != 0:
+    if keys and has_failed_disk(server):
         # A restart would bring the copies back.
         raise CommandError(b"TRYAGAIN The target cannot write its files")
     if not state.table.ledger:

@@ -175,7 +175,8 @@ def synchronize(server: Server, client: Client, importing: Import) -> None:
     if importing.migration.state == RECEIVES_SNAPSHOT:
         importing.migration.change_state(WAITS_FOR_PAUSE, server.monotonic_ms)
     importing.synced_offset = server.replication.history.offset
-    importing.last_write = server.aof.next_write - (0 if server.aof.buffer else 1)
+    server.aof.await_buffer()
+    importing.last_write = server.aof.last_write
     # The writes that follow are few, so that claim() can write them fast. With `must_sync`, the reply waits anyway.
     if not server.aof.must_sync or server.aof.data_at_risk():
         _write_keys(server)

@@ -136,7 +136,7 @@ def _with_synced_data(server: Server, saved: SavedState, is_final: bool) -> Save
     was_durable = before is not None and before.is_durable
     offset = replication.history.offset
     if not is_final and was_durable and file.must_sync:
-        offset = max(saved.offset, file.offset_on_disk())
+        offset = max(saved.offset, file.offset_on_disk)
     elif not is_final and file.state == ON:
         aof.record_point(server)
         aof.flush_and_sync(server)
