@@ -11,6 +11,13 @@ FLOOR_MS: Final = 250
 _FACTOR: Final = 3
 # An answer counts for one to two such periods.
 _PERIOD_MS: Final = 30_000
+# Before the number of `down-after-milliseconds`, it says that the number is only the longest limit.
+AUTO_PREFIX: Final = "auto:"
+
+
+def down_after_text(down_after_ms: int, derives_limits: bool) -> str:
+    """Return the value of a sentinel's `down-after-milliseconds`."""
+    return f"{AUTO_PREFIX if derives_limits else ''}{down_after_ms}"
 
 
 @final

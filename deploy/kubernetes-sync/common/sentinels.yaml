@@ -93,7 +93,7 @@ spec:
             --bind, "*",
             --sentinel, announce-hostnames, "yes",
             --sentinel, announce-ip, $(POD).trivet-sentinels.$(NAMESPACE).svc,
-            --sentinel, down-after-milliseconds, trivet, "2000",
+            --sentinel, down-after-milliseconds, trivet, "auto:2000",
             --sentinel, replace-lost-voters, trivet, "yes",
           ]
           env:

@@ -69,6 +69,7 @@ from trivet_node.system.installation import interpreted_notice
 from trivet_wire.addresses import Address
 from trivet_wire.failures import unwrap_group
 from trivet_wire.process.linux import usable_processors
+from trivet_wire.silence import AUTO_PREFIX
 
 _ADVICE = (
     "\nWith --detach, the servers keep running, and `trivet cluster check` says what they wait for, and what to do"
@@ -237,6 +238,7 @@ def _new_shape(options: dict[str, Any]) -> Shape:
         Shape().sentinels if options["sentinels"] is None else options["sentinels"],
         default_down_after_ms if options["down_after_ms"] is None else options["down_after_ms"],
         is_cluster=is_cluster,
+        derives_limits=options["down_after_ms"] is None,
     )
 
 
@@ -251,6 +253,8 @@ def _same_plan(folder: Path, state: ClusterState, options: dict[str, Any], given
     """Return the plan of an existing cluster with the options that were given again. Raises PlanError."""
     plan = state.plan
     fixed = {**attrs.asdict(plan.shape), "no_cluster": not plan.shape.is_cluster}
+    if plan.shape.derives_limits:
+        fixed["down_after_ms"] = f"{AUTO_PREFIX}{plan.shape.down_after_ms}"
     if "cluster" in given:
         options, given = {**options, "no_cluster": not options["cluster"]}, given | {"no_cluster"}
     for name in sorted(given & fixed.keys()):

@@ -13,6 +13,7 @@ from trivet_deploy.errors import ExplainedError
 from trivet_deploy.model.info import ASYNC, SYNC
 from trivet_wire.addresses import Address
 from trivet_wire.config_text import Line
+from trivet_wire.silence import down_after_text
 from trivet_wire.slots import SLOT_COUNT
 
 Settings = dict[str, str | int]
@@ -38,6 +39,8 @@ class Shape:
     down_after_ms: int = 2000
     persistent: bool = True
     is_cluster: bool = True
+    # `down_after_ms` is our default, and a synchronous shard notices a vanished host sooner.
+    derives_limits: bool = False
 
     def __attrs_post_init__(self) -> None:
         if not self.is_cluster and self.primaries != 1:
@@ -135,9 +138,10 @@ class Configuration:
     def sentinel_lines(self, name: str, first_node: Address, password: str = "") -> list[Line]:
         """Return the lines that all sentinels share. They name only the first node, which knows the others."""
         monitor = "monitor-cluster" if self.shape.is_cluster else "monitor"
+        down_after = down_after_text(self.shape.down_after_ms, self.shape.derives_limits)
         lines: list[Line] = [
             ("sentinel", monitor, name, first_node.host, first_node.port, self.shape.quorum),
-            ("sentinel", "down-after-milliseconds", name, self.shape.down_after_ms),
+            ("sentinel", "down-after-milliseconds", name, down_after),
         ]
         if self.spans_hosts or self.purpose is Purpose.COMPOSE:
             # A host or a volume can be replaced by an empty one of the same name. Local sentinels share a directory.
@@ -147,23 +151,25 @@ class Configuration:
         return lines
 
 
-_ONE_PRIMARY: Final = Shape(1, 2, is_cluster=False)
+_CLUSTER: Final = Shape(derives_limits=True)
+_PAIR: Final = Shape(1, is_cluster=False, derives_limits=True)
+_ONE_PRIMARY: Final = attrs.evolve(_PAIR, replicas=2)
 # By the command or the path that gives users each configuration.
 SHIPPED: Final = {
-    "trivet up": Configuration(Shape(), Purpose.LOCAL, is_sync=True),
-    "trivet up --no-sync": Configuration(Shape(), Purpose.LOCAL),
-    "trivet up --no-cluster": Configuration(Shape(1, is_cluster=False), Purpose.LOCAL, is_sync=True),
-    "trivet up --no-cluster --no-sync": Configuration(Shape(1, is_cluster=False), Purpose.LOCAL),
+    "trivet up": Configuration(_CLUSTER, Purpose.LOCAL, is_sync=True),
+    "trivet up --no-sync": Configuration(_CLUSTER, Purpose.LOCAL),
+    "trivet up --no-cluster": Configuration(_PAIR, Purpose.LOCAL, is_sync=True),
+    "trivet up --no-cluster --no-sync": Configuration(_PAIR, Purpose.LOCAL),
     # Its nodes name no mode, so that a stored choice stands. `trivet form` switches them.
-    "docker-compose.yml": Configuration(Shape(), Purpose.COMPOSE, is_sync=True),
+    "docker-compose.yml": Configuration(_CLUSTER, Purpose.COMPOSE, is_sync=True),
     # redis-py gives up on a reply after 5 s, and without a network between the servers, a second of silence is enough.
     "deploy/proxy": Configuration(
-        Shape(1, 1, 3, 1000, is_cluster=False), Purpose.COMPOSE, is_sync=True, has_proxy=True
+        attrs.evolve(_PAIR, down_after_ms=1000), Purpose.COMPOSE, is_sync=True, has_proxy=True
     ),
     # Without sentinels, the node timeout of the image decides.
     "deploy/kubernetes": Configuration(Shape(sentinels=0, down_after_ms=5000), Purpose.KUBERNETES),
-    "deploy/kubernetes-sync/cluster": Configuration(Shape(), Purpose.KUBERNETES, is_sync=True),
+    "deploy/kubernetes-sync/cluster": Configuration(_CLUSTER, Purpose.KUBERNETES, is_sync=True),
     "deploy/kubernetes-sync/proxy": Configuration(_ONE_PRIMARY, Purpose.KUBERNETES, is_sync=True, has_proxy=True),
-    "trivet configure": Configuration(Shape(), Purpose.PRODUCTION, is_sync=True),
+    "trivet configure": Configuration(_CLUSTER, Purpose.PRODUCTION, is_sync=True),
     "trivet configure --proxy": Configuration(_ONE_PRIMARY, Purpose.PRODUCTION, is_sync=True, has_proxy=True),
 }

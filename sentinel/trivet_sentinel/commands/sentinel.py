@@ -180,7 +180,7 @@ def _monitor(server: Server, client: Client, arguments: list[bytes]) -> None:
         client.reply.error(f"ERR {error}".encode())
         return
     timing = sentinel.timing
-    options = Settings(votes, timing.default_down_after_ms, timing.default_failover_timeout_ms)
+    options = Settings(votes, timing.default_down_after_ms, failover_timeout_ms=timing.default_failover_timeout_ms)
     if arguments[1].lower() == b"monitor-cluster":
         clusters.add_cluster(sentinel, name, address, options)
         sentinel.wake_at(sentinel.now_ms)

@@ -9,6 +9,7 @@ import attrs
 from trivet_sentinel.machine.state import Settings
 from trivet_wire.host.disk import Disk
 from trivet_wire.newer_options import OLDER_NAMES
+from trivet_wire.silence import AUTO_PREFIX
 
 
 class BadOption(ValueError):
@@ -76,6 +77,15 @@ def _rename(settings: Settings, values: list[str]) -> None:
         settings.renamed_commands[old.lower()] = new
 
 
+def _assign_down_after(settings: Settings, values: list[str]) -> None:
+    settings.down_after_ms = positive_number(values[0].lower().removeprefix(AUTO_PREFIX))
+    settings.derives_limits = values[0].lower().startswith(AUTO_PREFIX)
+
+
+def _written_down_after(settings: Settings) -> list[str]:
+    return [] if settings.down_after == Settings(settings.quorum).down_after else [settings.down_after]
+
+
 def _number_row(
     name: str, field: str, default: int | None, parse: Callable[[str], int] = positive_number
 ) -> SettingRow:
@@ -108,7 +118,7 @@ def _text_row(name: str, field: str) -> SettingRow:
 
 
 SETTING_ROWS: Final = (
-    _number_row("down-after-milliseconds", "down_after_ms", 30_000),
+    SettingRow("down-after-milliseconds", "down_after", 1, _assign_down_after, _written_down_after),
     _number_row("failover-timeout", "failover_timeout_ms", 180_000),
     _number_row("parallel-syncs", "parallel_syncs", 1),
     _number_row("outdated-replica-delay", "outdated_replica_delay_ms", 5000),

@@ -6,8 +6,9 @@ IS-MASTER-DOWN-BY-ADDR as soon as the primary is down for itself. It asks often 
 detect the failure within milliseconds of each other.
 (Redis Sentinel documentation, "SDOWN and ODOWN failure state".)
 
-In a synchronous shard, a node is also down as soon as its process seems to have ended. That is no proof, because a
-firewall can look the same. But there a needless failover loses nothing, since the successor waits for its leases.
+In a synchronous shard, a node is also down as soon as its process seems to have ended. With derived limits, so is a
+primary whose host seems to have vanished. Neither is a proof, because a firewall can look the same. But there a
+needless failover loses nothing, since the former primary cannot reply without its members.
 """
 
 from typing import Final
@@ -47,9 +48,18 @@ def check_subjectively_down(sentinel: Sentinel, group: Group, instance: Instance
 
 
 def is_unresponsive(sentinel: Sentinel, group: Group, instance: Instance) -> bool:
-    """Return whether the instance has ended, or has not given a valid answer to PING for down-after-milliseconds."""
+    """Return whether the instance is gone, or has not given a valid answer to PING for down-after-milliseconds."""
     since = instance.link.waiting_since_ms
-    return since is not None and (_has_ended(instance) or sentinel.is_due(since + group.settings.down_after_ms))
+    if since is None:
+        return False
+    is_gone = _has_ended(instance) or _has_vanished(sentinel, group, instance)
+    return is_gone or sentinel.is_due(since + group.settings.down_after_ms)
+
+
+def _has_vanished(sentinel: Sentinel, group: Group, instance: Instance) -> bool:
+    """Return whether neither the primary nor its kernel has answered within the derived limit."""
+    end_ms = links.silence_end_ms(group, instance)
+    return end_ms is not None and instance.link.port is Port.CLOSED and sentinel.is_due(end_ms)
 
 
 def _has_ended(instance: Instance) -> bool:

@@ -12,6 +12,9 @@ When a node of a synchronous shard closes its link, the sentinel connects again 
 bare TCP connection. The link itself cannot tell whether the process lives: its name lookup can be slow, and a busy node
 delays the handshake of TLS. The kernel answers a probe, however busy the node is. Each further loss of the link repeats
 the probe, because the kernel may close the listening socket of a killed process last.
+
+If the limit of silence is derived, an overdue answer of the primary leads to the same probe. It tells a host that has
+vanished from a process that is blocked or gets no CPU, whose kernel still answers.
 """
 
 from collections.abc import Sequence
@@ -70,15 +73,36 @@ def maintain(sentinel: Sentinel, group: Group, instance: Instance, *, is_synchro
     """
     link = instance.link
     link.is_probed = is_synchronous and isinstance(instance, Node)
+    link.derives_limit = link.is_probed and group.settings.derives_limits
     open_if_due(sentinel, link)
     _replace_if_silent(sentinel, link, group.settings.down_after_ms)
     period_ms = ping_period_ms(sentinel, group.settings.down_after_ms)
     if is_synchronous and instance is group.primary and len(link.pending) < _OFTEN_PENDING_MAX:
         period_ms = min(period_ms, max(PING_PERIOD_MIN_MS, group.settings.down_after_ms // _OFTEN_PINGS))
     _ping_if_due(sentinel, link, period_ms)
+    end_ms = silence_end_ms(group, instance)
+    if end_ms is not None and link.port is Port.IN_USE and sentinel.is_due(end_ms - PROBE_PATIENCE_MS):
+        _probe(sentinel, link)
     if isinstance(instance, Node) and instance.subscription is not None and link.is_open:
         open_if_due(sentinel, instance.subscription)
         _resubscribe_if_silent(sentinel, instance.subscription)
+
+
+def silence_end_ms(group: Group, instance: Instance) -> int | None:
+    """Return when the derived limit of a primary that owes an answer ends; None if down-after-milliseconds applies."""
+    link = instance.link
+    if instance is not group.primary or not link.derives_limit or not link.is_open or link.waiting_since_ms is None:
+        return None
+    limit_ms = link.silence.limit_ms(group.settings.down_after_ms)
+    return None if limit_ms == group.settings.down_after_ms else max(link.waiting_since_ms, link.activity_ms) + limit_ms
+
+
+def ping_now(sentinel: Sentinel, group: Group) -> None:
+    """Let the primary's derived limit begin, unless it runs already."""
+    link = group.primary.link
+    if link.derives_limit and link.waiting_since_ms is None:
+        link.ping_sent_ms = None
+        sentinel.request_review(group)
 
 
 def open_if_due(sentinel: Sentinel, link: Link) -> None:
@@ -137,6 +161,9 @@ def _pong(sentinel: Sentinel, link: Link, reply: Reply) -> None:
         if text.startswith(b"PONG"):
             link.last_ready_ms = max(link.last_ready_ms, sentinel.now_ms - link.busy_ms)
         is_late = link.waiting_since_ms is not None and sentinel.now_ms - link.waiting_since_ms > RETRY_MS
+        if link.waiting_since_ms is not None and link.port is not Port.OPEN:
+            # If a probe has overtaken the answer, the process was slow, and not the link.
+            link.silence.add_answer(sentinel.now_ms - max(link.waiting_since_ms, link.opened_ms), sentinel.now_ms)
         if is_late or link.port is Port.CLOSED:
             _review_users(sentinel, link)
         link.waiting_since_ms, link.port = None, Port.IN_USE

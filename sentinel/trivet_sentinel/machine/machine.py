@@ -15,6 +15,7 @@ silent. For five seconds the sentinel decides nothing about them, but sends requ
 """
 
 from collections.abc import Callable
+from typing import Final
 
 from trivet_sentinel.machine import (
     clusters,
@@ -44,6 +45,9 @@ from trivet_sentinel.machine.events import (
 )
 from trivet_sentinel.machine.state import NEVER_DUE_MS, Group, Node, Peer, Sentinel
 from trivet_wire.record.messages import PUSH
+
+# A Tick can come this late on a machine that has nothing else to do.
+_USUAL_DELAY_MS: Final = 10
 
 
 class SentinelMachine:
@@ -76,6 +80,7 @@ class SentinelMachine:
     def run(self, operation: Callable[[], None], now_ms: int) -> list[Effect]:
         """Run `operation` at `now_ms`, review the groups that it concerns, and return the effects, in order."""
         sentinel = self.sentinel
+        self._excuse_delay(now_ms)
         self._check_for_tilt(now_ms)
         sentinel.now_ms = max(now_ms, sentinel.now_ms)
         operation()
@@ -135,6 +140,15 @@ class SentinelMachine:
             group = sentinel.groups.get(sentinel.groups_to_review.popitem()[0])
             if group is not None:
                 _review(sentinel, group)
+
+    def _excuse_delay(self, now_ms: int) -> None:
+        """With derived limits, the time for which this process has been waiting for a CPU is no silence of nodes."""
+        sentinel = self.sentinel
+        delay_ms = now_ms - max(sentinel.next_tick_ms, sentinel.now_ms)
+        if delay_ms > _USUAL_DELAY_MS:
+            for link in sentinel.links.values():
+                if link.derives_limit and link.waiting_since_ms is not None:
+                    link.waiting_since_ms = min(now_ms, link.waiting_since_ms + delay_ms)
 
     def _check_for_tilt(self, now_ms: int) -> None:
         sentinel = self.sentinel

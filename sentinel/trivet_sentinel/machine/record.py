@@ -5,6 +5,7 @@ vote      Only nodes propose (trivet_wire/record/). The sentinel saves its vote,
 remember  The sentinel keeps the latest watermark of each record, and reports it. By that, a restarted node knows
           whether it lacks acknowledged writes.
 select    Only a member is asked to become the primary (selection.py). The node then changes the record itself.
+check     When a member misses its primary, the sentinel sends that primary a PING. The alert alone decides nothing.
 follow    When the record's primary reports that role, it becomes the group's primary, with or without an election.
           Hello messages and CLUSTER SHARDS do not replace it while it works, and no node is told to follow another.
 replace   A primary that answers, but is not the record's, counts as down. For example, it has lost its files.
@@ -83,6 +84,8 @@ def receive(sentinel: Sentinel, link: Link, name: str, payload: bytes) -> None:
         step = _step_between(before, vote)
         store(sentinel, group, vote)
         sentinel.reach(step)
+    if request.misses_primary:
+        links.ping_now(sentinel, group)
     if request.ballot.round:
         # The node may have missed the answer.
         senders[0].report = None
@@ -154,6 +157,7 @@ def report_if_due(sentinel: Sentinel, group: Group, node: Node) -> None:
         tuple(group.peers),
         group.settings.down_after_ms,
         group.wanted_voters,
+        derives_limits=group.settings.derives_limits,
         is_to_primary=node is primary and group.failover is None,
         is_cluster_synchronous=record is None and is_cluster_synchronous(sentinel, group.cluster),
         working_primary=primary.run_id if node is not primary and has_working_primary(sentinel, group) else "",

@@ -26,6 +26,7 @@ from trivet_wire.addresses import Address, is_local_only, is_loopback
 from trivet_wire.lineage import Lineage, Position
 from trivet_wire.promotion import OUTDATED_DELAY_MS, Copy, Wait
 from trivet_wire.record.messages import Member, Report, Vote, Watermark
+from trivet_wire.silence import SilenceLimit, down_after_text
 
 NEVER_DUE_MS = 2**62
 WAITING_SCRIPTS_MAX = 256
@@ -47,7 +48,7 @@ class Credentials:
 class Port(enum.Enum):
     """What a sentinel knows about the port of a node in a synchronous shard. A valid answer to PING resets it."""
 
-    # The node has not closed the link.
+    # The node has not closed the link, and no answer is overdue.
     IN_USE = enum.auto()
     PROBING = enum.auto()
     OPEN = enum.auto()
@@ -94,6 +95,9 @@ class Link:
     is_probed: bool = False
     port: Port = Port.IN_USE
     probe_id: int = 0
+    # Whether a node of a synchronous shard with `derives_limits` is at the other end.
+    derives_limit: bool = False
+    silence: SilenceLimit = attrs.field(factory=SilenceLimit)
     users: int = 1
     # The new names of commands at the server (sentinel rename-command), from their names in lower case.
     renamed_commands: dict[str, str] = attrs.field(factory=dict)
@@ -304,6 +308,8 @@ class Settings:
 
     quorum: int
     down_after_ms: int = 30_000
+    # No user has chosen `down_after_ms`, so a synchronous shard may notice a vanished host sooner.
+    derives_limits: bool = True
     failover_timeout_ms: int = 180_000
     parallel_syncs: int = 1
     outdated_replica_delay_ms: int = OUTDATED_DELAY_MS
@@ -320,6 +326,10 @@ class Settings:
     notification_script: str = ""
     client_reconfig_script: str = ""
     renamed_commands: dict[str, str] = attrs.field(factory=dict)
+
+    @property
+    def down_after(self) -> str:
+        return down_after_text(self.down_after_ms, self.derives_limits)
 
     @property
     def credentials(self) -> Credentials:
