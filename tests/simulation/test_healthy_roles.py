@@ -12,6 +12,7 @@ from trivet_deploy.servers.simulated_host.machine import BrokenRule
 pytestmark = pytest.mark.long
 
 SYNC = Deployment(appendfsync="always")
+DERIVED = Deployment(appendfsync="always", shipped="trivet up --no-cluster")
 VOTING = Deployment(shards=3, sentinels=0, mode="async")
 
 
@@ -33,7 +34,9 @@ def hang(system, node):
     system.world.run(8000)
 
 
-@pytest.mark.parametrize("shape", [SYNC, Deployment(mode="async"), VOTING], ids=["sync", "async", "voting"])
+@pytest.mark.parametrize(
+    "shape", [SYNC, DERIVED, Deployment(mode="async"), VOTING], ids=["sync", "derived", "async", "voting"]
+)
 def test_the_replacement_of_a_healthy_primary_is_noticed(simulate, shape):
     system = watched(simulate, shape)
     with pytest.raises(BrokenRule, match="needless failover: a2 has replaced a1"):

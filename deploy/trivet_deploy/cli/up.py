@@ -91,7 +91,7 @@ class _Incomplete(click.ClickException):
     sync="--sync, where the servers can have it",
     sentinels=Shape().sentinels,
     port=FIRST_PORT,
-    down_after_ms=f"{Shape().down_after_ms}, or {_DOWN_AFTER_WITH_PROXY_MS} with --proxy",
+    down_after_ms=f"{Shape().down_after_ms}, or {_DOWN_AFTER_WITH_PROXY_MS} with --proxy; less for a vanished host",
 )
 @click.option(
     "--sentinel-port", type=int, help="Port of the first sentinel. 0: free ports.  [default: 26379, or free ports]"

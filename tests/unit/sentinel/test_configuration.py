@@ -216,6 +216,26 @@ def test_the_state_in_the_main_file_replaces_included_directives(tmp_path: Path)
     assert restored(path)[1].groups["m"].primary.address == Address("10.0.0.2", 6379)
 
 
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [("", (30_000, True)), ("30000", (30_000, False)), ("2000", (2000, False)), ("AUTO:2000", (2000, True))],
+)
+def test_a_save_keeps_whether_a_user_has_chosen_down_after(tmp_path: Path, value: str, expected: tuple) -> None:
+    line = value and f"sentinel down-after-milliseconds m {value}\n"
+    path = write(tmp_path, f"sentinel monitor m 10.0.0.1 6379 2\n{line}")
+    for _ in range(2):
+        config, sentinel = restored(path)
+        settings = sentinel.groups["m"].settings
+        assert (settings.down_after_ms, settings.derives_limits) == expected
+        save(path, state_file.render(config.lines, sentinel))
+
+
+@pytest.mark.parametrize("value", ["auto", "auto:", "auto:0", "auto:auto:5"])
+def test_a_derived_limit_needs_a_cap(tmp_path: Path, value: str) -> None:
+    with pytest.raises(ConfigError, match="positive number"):
+        restored(write(tmp_path, f"sentinel monitor m 10.0.0.1 6379 2\nsentinel down-after-milliseconds m {value}\n"))
+
+
 def test_a_file_that_includes_itself_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="too many nested includes"):
         load(DISK, write(tmp_path, f"include {tmp_path}/sentinel.conf\n"))
