@@ -1,10 +1,12 @@
 """Decides when to fetch the topology, and whom to ask.
 
-A search starts after request(), and regularly to find new replicas. While a shard is not well, the client
-searches fifty times a second at first, twenty times after a second, and four times a second after five seconds.
+A search starts after request(), and regularly to find new replicas. While a primary is late or a shard is not well,
+the client searches fifty times a second at first, twenty times after a second, and four times a second after five
+seconds. That time counts from the unanswered request. The client leaves a primary only if a search names another.
 
 A search asks the servers in random order, the user's sentinels before others, and suspect ones last. It asks the next
-one as soon as one has failed, or is STAGGER_S late, but still accepts late answers. So a dead server costs a moment.
+one as soon as one has failed, or is STAGGER_S late, but still accepts late answers. While calls wait, it waits no
+longer than between two searches, because the asked server may have vanished with the primary's host.
 The first answer ends the search, unless it may come from another cluster (see `sources`).
 """
 
@@ -60,6 +62,7 @@ class Discovery:
     _older_since: float = math.inf
     # The pause before the requested search. It is infinite without a request.
     _pause_s: float = math.inf
+    _stagger_s: float = STAGGER_S
     _ended_at: float = -math.inf
     _wants_tick_at: float = math.inf
     _asked_at: float = 0.0
@@ -81,6 +84,7 @@ class Discovery:
     def hurry(self, outage_s: float) -> None:
         """Call this in each tick while calls wait for a new primary. It asks for a search, and for the next tick."""
         self.request(pause_s := search_pause_s(outage_s))
+        self._stagger_s = min(self._stagger_s, pause_s)
         self._wants_tick_at = min(self._wants_tick_at, self._host.now() + pause_s)
 
     def tick(self, now: float) -> float:
@@ -107,7 +111,7 @@ class Discovery:
     def _next_step_at(self) -> float:
         if self.searches_started > self.searches_ended:
             if self._unasked:
-                return self._expected_at + STAGGER_S
+                return self._expected_at + self._stagger_s
             if self.doubtful and not self._source.membership.ids:
                 # Dead addresses in a URL must not delay the start.
                 return self._expected_at + SUSPECT_AFTER_S
@@ -212,7 +216,7 @@ class Discovery:
 
     def _end(self, failure: ClientError | None, is_new_cluster: bool = False) -> None:
         self.stop()
-        self.failure = failure
+        self.failure, self._stagger_s = failure, STAGGER_S
         self._ended_at = self._host.now()
         self._host.tick_by(self._next_step_at())
         self._on_end(is_new_cluster)

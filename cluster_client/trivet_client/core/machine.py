@@ -122,11 +122,11 @@ class Machine:
         now = self.host.now()
         times = [nodes.tick(now) for nodes in self._all_nodes]
         times.append(self.shards.tick(now))
-        if self.nodes.has_slow_node(now, besides=self.shards.troubled):
-            self.discovery.request()
-        for node in self.nodes.vanished(now, besides=self.shards.troubled):
+        for node in self.nodes.late(now, besides=self.shards.troubled):
             if node.address in self.router.fetched.primaries:
-                self.discovery.hurry(now - node.failed_at)
+                self.discovery.hurry(node.late_s(now))
+            elif node.is_slow(now):
+                self.discovery.request()
         times.append(self._tick_parked(now))
         times += [job.tick(now) for job in list(self.jobs) if not job.is_done]
         times.append(self.discovery.tick(now))

@@ -121,8 +121,11 @@ class Node:
     def is_connected(self) -> bool:
         return self.plain_link is not None and self.plain_link.is_ready
 
+    def late_s(self, now: float) -> float:
+        return max((link.late_s(now) for link in self.links), default=0.0)
+
     def is_slow(self, now: float) -> bool:
-        return any(link.late_s(now) >= SUSPECT_AFTER_S for link in self.links)
+        return self.late_s(now) >= SUSPECT_AFTER_S
 
     def has_vanished(self, now: float) -> bool:
         """Return whether a link has failed and the next one is late, as when a container was killed."""
@@ -385,11 +388,10 @@ class Nodes:
         node = self._nodes.get(address)
         return node is not None and (now - node.failed_at < _LEAVING_S or node.is_slow(now))
 
-    def has_slow_node(self, now: float, besides: Container[Address]) -> bool:
-        return any(node.is_listed and node.is_slow(now) and each not in besides for each, node in self._nodes.items())
-
-    def vanished(self, now: float, besides: Container[Address]) -> list[Node]:
-        return [node for node in self._nodes.values() if node.has_vanished(now) and node.address not in besides]
+    def late(self, now: float, besides: Container[Address]) -> list[Node]:
+        """Return the nodes of the topology that are slow or have vanished."""
+        listed = (node for node in self._nodes.values() if node.is_listed and node.address not in besides)
+        return [node for node in listed if node.is_slow(now) or node.has_vanished(now)]
 
     def silent_links(self, now: float) -> list[Link]:
         return [link for node in self._nodes.values() if (link := node.plain_link) and link.is_silent(now)]

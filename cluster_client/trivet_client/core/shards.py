@@ -357,7 +357,7 @@ class Shards:
         if is_urgent and shard.state is not State.WELL:
             self._note_fault(shard, shard.cause, now)
         if is_urgent:
-            self._discovery.hurry(now - shard.since)
+            self._discovery.hurry(max(now - shard.since, 0.0 if shard.link is None else shard.link.late_s(now)))
         else:
             self._discovery.request(shard.idle_pause_s(now))
         owner = None if shard.slot is None else self._router.fetched.owners[shard.slot]

@@ -1,0 +1,78 @@
+"""The client leaves a silent primary as soon as other servers name a new one, and not before."""
+
+from functools import partial
+from time import monotonic
+
+import anyio
+import pytest
+
+from tests.simulation.client.applications import after, connect, lasting, machine_of, together
+from tests.simulation.client.test_following import primary_and_replica, time_of_first_write
+from trivet_client import Address, Retry
+from trivet_deploy import LocalCluster
+
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
+# A pause between searches, as much for a vanished server that is asked, and the round trips to the new primary.
+LAG_MAX_S = 0.06
+
+
+def hosts_of_primary(servers):
+    """Yield three sets of ports that can share a host: the primary, a sentinel, and a replica of another shard."""
+    nodes = {node.port for node in servers.nodes}
+    for sentinel in (server.address.port for server in servers.servers if server.address.port not in nodes):
+        others = servers.replicas_of("b") if isinstance(servers, LocalCluster) else []
+        yield [primary_and_replica(servers)[0].port, sentinel, *(node.port for node in others)]
+
+
+async def check_lag(servers, client):
+    async def time_of_increment(count):
+        assert await client.incr("a") == count + 1
+        return monotonic()
+
+    lags_s = []
+    for ports in hosts_of_primary(servers):
+        _, replica = primary_and_replica(servers)
+        count = await client.incr("a")
+        async with servers.partitioned(ports), servers.clients_silenced(ports):
+            ready_at, served_at = await together(
+                partial(time_of_first_write, replica), partial(time_of_increment, count)
+            )
+        lags_s.append(served_at - ready_at)
+        servers.restore()
+    assert max(lags_s) < LAG_MAX_S
+
+
+@pytest.mark.trivet_cluster(sync=True, down_after_ms=300)
+async def test_a_host_of_a_cluster_vanishes(shell, trivet_cluster):
+    async with connect(shell, trivet_cluster) as client:
+        await check_lag(trivet_cluster, client)
+
+
+@pytest.mark.trivet_sentinels(sync=True, down_after_ms=300)
+async def test_a_host_with_a_sentinel_vanishes(shell, trivet_sentinels):
+    async with connect(shell, trivet_sentinels) as client:
+        await check_lag(trivet_sentinels, client)
+
+
+@pytest.mark.trivet_sentinels(sync=True, down_after_ms=300, proxy=True)
+async def test_a_host_behind_the_proxy_vanishes(shell, trivet_sentinels):
+    async with shell.Client.from_url(trivet_sentinels.proxy_url) as client:
+        await check_lag(trivet_sentinels, client)
+
+
+@pytest.mark.parametrize(("late_s", "searches_max"), [(0.2, 0), (0.5, 12), (2, 40)])
+@pytest.mark.trivet_cluster(sync=True, down_after_ms=300)
+async def test_a_primary_that_is_only_slow_keeps_its_client(shell, trivet_cluster, late_s, searches_max):
+    events = []
+    async with connect(shell, trivet_cluster, on_event=events.append) as client:
+        await client.incr("a")
+        discovery, primary = machine_of(client).discovery, trivet_cluster.primary_of("a")
+        links = set(machine_of(client).nodes.at(Address(primary.host, primary.port)).links)
+        searches = discovery.searches_started
+        events.clear()
+        silence = partial(lasting, trivet_cluster.clients_silenced(primary), late_s)
+        assert await together(silence, partial(after, 0.001, client.incr, "a")) == [None, 2]
+        await anyio.sleep(1)
+        assert discovery.searches_started - searches <= searches_max
+        assert links and not any(link.is_closed for link in links)
+    assert not any(isinstance(event, Retry) for event in events)
