@@ -122,7 +122,7 @@ class _Program:
     "--durable", is_flag=True, help="Compare durable writes while each fsync takes 2 ms longer. Needs strace."
 )
 @click.option(
-    "--failovers", is_flag=True, help="Compare how long crashes and planned stops delay writes, also in etcd."
+    "--failovers", is_flag=True, help="Compare how long vanished hosts, crashes and stops delay writes, also in etcd."
 )
 @click.option("--receipts", is_flag=True, help="Measure the speed of sessions, and the memory of abandoned ones.")
 @click.option("--history", is_flag=True, help="Compare writes with and without the history of the append-only file.")

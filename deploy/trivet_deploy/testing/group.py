@@ -582,6 +582,11 @@ def protect_sentinels(group: ServerGroup) -> None:
     group._sentinel_password = group._password
 
 
+def use_shape(group: ServerGroup, shape: Shape) -> None:
+    """Give a group the shape of a deployment, with its limits of silence. Call this before the group starts."""
+    group._shape = shape
+
+
 def plan_of(group: ServerGroup) -> ClusterPlan:
     """Return the current servers of a group, in the form in which `trivet up` describes its own."""
     servers = processes_of(group)

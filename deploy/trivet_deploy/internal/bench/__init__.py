@@ -18,6 +18,6 @@ is the ratio to the fastest peer: the median of all rounds, with the smallest an
     all_data      saves, loads, backups, restores and comparisons
     proxy_crowd   a failover of a proxy with TLS and many blocked clients
     outages       client libraries while a primary is dead, paused or restarted
-    failovers     the longest gap between writes in a crash or a planned stop, also of etcd
+    failovers     the longest gap between writes when a host vanishes, or a server crashes or stops, also of etcd
     training      the work from which a tuned build gets its profile
 """

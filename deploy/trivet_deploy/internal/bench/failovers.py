@@ -1,15 +1,21 @@
-"""`trivet bench --failovers`: the longest gap between a client's acknowledged writes, in a crash or a planned stop.
+"""`trivet bench --failovers`: the longest gap between a client's acknowledged writes, when a server fails or stops.
 
 Each client has its own process. It pauses for 5 ms after each write, and tries again after each error. Trivet has the
 defaults of `trivet up`, and the peers have their own. Before a planned stop, a node gets `shutdown-on-sigterm failover`
 if it knows that setting, as it does in Compose and Kubernetes.
+
+A host vanishes when all its processes are paused at once: they send nothing more, and close no connection. That needs
+no root, works for each system, and puts no relay between the servers. Unlike with dropped packets, the kernel still
+accepts connections. As on three real hosts, a node shares its host with a sentinel, and with a node of another shard.
 """
 
 import base64
 import importlib
 import json
 import logging
+import random
 import shutil
+import signal
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -32,22 +38,25 @@ from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.outages import default_cluster, receive, started
 from trivet_deploy.internal.bench.servers import wait_for
 from trivet_deploy.model.info import SYNC
-from trivet_deploy.model.settings import APPENDFSYNC
+from trivet_deploy.model.settings import APPENDFSYNC, SHIPPED
 from trivet_deploy.network import LOOPBACK, free_port
 from trivet_deploy.servers.supervisor.owner import Child, supervisor
 from trivet_deploy.servers.supervisor.programs import COMMAND, Program
 from trivet_deploy.testing.cluster import LocalCluster
-from trivet_deploy.testing.group import ServerGroup
+from trivet_deploy.testing.group import ServerGroup, use_shape
 from trivet_deploy.testing.servers import Node
 from trivet_deploy.testing.standalone import LocalSentinels
 from trivet_wire.connection import ErrorReply
 
 _KEY: Final = "gap"
+_KEY_OF_ANOTHER_SHARD: Final = "other"
 _PAUSE_S: Final = 0.005
 # The clients write for this long before and after a fault.
 _CALM_S: Final = 0.3
-# A fault is repeated only within this time, because one outage of a peer can take 20 s.
-_REPEATING_S: Final = 15.0
+# A fault is repeated until even the quickest client has lost this time, because one outage of a peer can take 20 s.
+_LOST_MAX_S: Final = 15.0
+# The default of redis-py 8. Older versions would wait for a silent node for ever.
+_REDIS_PY_TIMEOUT_S: Final = 5
 # etcd does not answer a write that it has forwarded to a dead leader. So its client soon tries the next member.
 _ETCD_WRITE_TIMEOUT_S: Final = 0.1
 _ETCD_TIMEOUT_S: Final = 10.0
@@ -58,15 +67,18 @@ Connect = Callable[[], Callable[[], object]]
 
 
 class System(NamedTuple):
-    """Running servers, and their clients by name. `end` takes `is_primary` and `is_planned`."""
+    """Running servers, and their clients by name. `vanish` takes `is_primary`, and `end` also `is_planned`."""
 
     clients: Mapping[str, Connect]
+    vanish: Callable[[bool], None]
     end: Callable[[bool, bool], None]
     hand_over: Callable[[], object]
     restore: Callable[[], None]
 
 
 FAULTS: Final[dict[str, Callable[[System], object]]] = {
+    "a primary's host vanishes": lambda system: system.vanish(True),
+    "a replica's host vanishes": lambda system: system.vanish(False),
     "kill -9 of a primary": lambda system: system.end(True, False),
     "kill -9 of a replica": lambda system: system.end(False, False),
     "planned stop of a primary": lambda system: system.end(True, True),
@@ -85,6 +97,8 @@ def bench_failovers(peers: Mapping[str, str], rounds: int, only: str, console: C
         systems["proxy"] = _trivet_proxy
     if shutil.which("etcd"):
         systems["etcd"] = _etcd
+    else:
+        console.print("etcd is not on PATH, so it is left out.")
     systems |= {name: partial(_peer_cluster, name, path) for name, path in peers.items()}
     gaps_s: dict[str, dict[str, list[float]]] = {}
     try:
@@ -129,13 +143,14 @@ def measure_gaps(system: System, faults: Sequence[str], rounds: int) -> Iterator
             return {name: receive(pipe) for name, pipe in pipes.items()}
 
         for fault in faults:
-            until_s = time.monotonic() + _REPEATING_S
+            lost_s = 0.0
             for _ in range(rounds):
                 gaps_since_last_call()
                 FAULTS[fault](system)
-                yield from ((fault, name, gap_s) for name, gap_s in gaps_since_last_call().items())
+                gaps_s = gaps_since_last_call()
+                yield from ((fault, name, gap_s) for name, gap_s in gaps_s.items())
                 system.restore()
-                if time.monotonic() > until_s:
+                if (lost_s := lost_s + min(gaps_s.values())) > _LOST_MAX_S:
                     break
 
 
@@ -157,18 +172,21 @@ def _write_steadily(connect: Connect, pipe: Connection) -> None:
                 longest_s = 0.0
 
 
-def _our_client(url: str) -> Callable[[], object]:
-    return partial(sync.ClusterClient.from_url(url).incr, _KEY)
+def _our_client(kind: type[sync.Client[Any] | sync.ClusterClient[Any]], url: str) -> Callable[[], object]:
+    return partial(kind.from_url(url).incr, _KEY)
 
 
 def _redis_py(module: str, class_name: str, url: str) -> Callable[[], object]:
-    return partial(getattr(importlib.import_module(module), class_name).from_url(url).incr, _KEY)
+    kind = getattr(importlib.import_module(module), class_name)
+    return partial(kind.from_url(url, socket_timeout=_REDIS_PY_TIMEOUT_S).incr, _KEY)
 
 
 @contextmanager
 def _trivet_cluster() -> Iterator[System]:
-    with default_cluster("trivet", is_sync=True) as cluster:
-        clients: dict[str, Connect] = {"trivet_client": partial(_our_client, cluster.url)}
+    cluster = default_cluster("trivet", is_sync=True)
+    use_shape(cluster, SHIPPED["trivet up"].shape)
+    with cluster:
+        clients: dict[str, Connect] = {"trivet_client": partial(_our_client, sync.ClusterClient, cluster.url)}
         if find_spec("redis"):
             clients["trivet_client.redis_py"] = partial(
                 _redis_py, "trivet_client.redis_py", "RedisCluster", cluster.url
@@ -180,27 +198,51 @@ def _trivet_cluster() -> Iterator[System]:
 @contextmanager
 def _peer_cluster(name: str, path: str) -> Iterator[System]:
     with default_cluster(path) as cluster:
-        yield _system_of_cluster(cluster, {name: partial(_our_client, cluster.url)})
+        yield _system_of_cluster(cluster, {name: partial(_our_client, sync.ClusterClient, cluster.url)})
 
 
 def _system_of_cluster(cluster: LocalCluster, clients: Mapping[str, Connect]) -> System:
-    def end(is_primary: bool, is_planned: bool) -> None:
-        _end(cluster, cluster.primary_of(_KEY) if is_primary else cluster.replicas_of(_KEY)[0], is_planned)
+    def node(is_primary: bool, key: str = _KEY) -> Node:
+        return cluster.primary_of(key) if is_primary else cluster.replicas_of(key)[0]
 
-    return System(clients, end, partial(cluster.failover, _KEY), cluster.restore)
+    def vanish(is_primary: bool) -> None:
+        _vanish(cluster, [node(is_primary), node(not is_primary, _KEY_OF_ANOTHER_SHARD)])
+
+    def end(is_primary: bool, is_planned: bool) -> None:
+        _end(cluster, node(is_primary), is_planned)
+
+    return System(clients, vanish, end, partial(cluster.failover, _KEY), cluster.restore)
 
 
 @contextmanager
 def _trivet_proxy() -> Iterator[System]:
     group = LocalSentinels(settings={"appendfsync": APPENDFSYNC[SYNC]}, sync=True, proxy=True)
     group.uses_links = False
+    use_shape(group, SHIPPED["trivet up --no-cluster"].shape)
+
+    def node(is_primary: bool) -> Node:
+        return next(node for node in group.nodes if (node.role == "primary") == is_primary)
+
+    def vanish(is_primary: bool) -> None:
+        _vanish(group, [node(is_primary)])
 
     def end(is_primary: bool, is_planned: bool) -> None:
-        _end(group, next(node for node in group.nodes if (node.role == "primary") == is_primary), is_planned)
+        _end(group, node(is_primary), is_planned)
 
     with group:
-        clients = {"redis-py through the proxy": partial(_redis_py, "redis", "Redis", group.proxy_url)}
-        yield System(clients, end, group.failover, group.restore)
+        sentinels = ",".join(f"{host}:{port}" for host, port in group.sentinels)
+        url = f"redis+sentinel://{sentinels}/{group.service_name}"
+        clients: dict[str, Connect] = {
+            "trivet_client with sentinels": partial(_our_client, sync.Client, url),
+            "redis-py through the proxy": partial(_redis_py, "redis", "Redis", group.proxy_url),
+        }
+        yield System(clients, vanish, end, group.failover, group.restore)
+
+
+def _vanish(group: ServerGroup, nodes: Sequence[Node]) -> None:
+    sentinels = [server.address.port for server in group.servers if server.is_sentinel]
+    for port in (*(node.port for node in nodes), *random.sample(sentinels, min(1, len(sentinels)))):
+        group.pause(port)
 
 
 def _end(group: ServerGroup, node: Node, is_planned: bool) -> None:
@@ -269,6 +311,9 @@ def _etcd() -> Iterator[System]:
                 return port, status["header"]["member_id"]
         raise BenchError("etcd has no leader, or no follower")
 
+    def vanish(is_primary: bool) -> None:
+        processes[member(is_primary)[0]].send_signal(signal.SIGSTOP)
+
     def end(is_primary: bool, is_planned: bool) -> None:
         process = processes[member(is_primary)[0]]
         (process.terminate if is_planned else process.kill)()
@@ -282,10 +327,11 @@ def _etcd() -> Iterator[System]:
         for port in urls:
             if port not in processes or processes[port].poll() is not None:
                 processes[port] = start(port)
+            processes[port].send_signal(signal.SIGCONT)
         # A read needs a leader, and a member that has caught up with it.
         wait_for(lambda: all(ask(port, "kv/range", key="AA==") for port in urls), "the members of etcd")
 
     processes: dict[int, Child] = {}
     with tempfile.TemporaryDirectory(prefix="trivet-bench-") as folder, ExitStack() as stack:
         restore()
-        yield System({"etcd": partial(_etcd_client, list(urls))}, end, hand_over, restore)
+        yield System({"etcd": partial(_etcd_client, list(urls))}, vanish, end, hand_over, restore)

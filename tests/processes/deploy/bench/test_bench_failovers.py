@@ -6,13 +6,21 @@ from rich.console import Console
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.failovers import FAULTS, bench_failovers, gap_cells
 
-KILL, _, STOP, *_ = FAULTS
+VANISH, _, KILL, _, STOP, *_ = FAULTS
 
 
 def test_a_cell_has_the_median_and_the_range_of_its_rounds():
     headings, *rows = gap_cells({"ours": {STOP: [0.1], KILL: [0.3, 0.9, 0.2]}, "peer": {KILL: [17]}})
     assert headings[1:] == (KILL, STOP)
     assert rows == [("ours", "0.30 (0.20 to 0.90)", "0.10"), ("peer", "17.00", "")]
+
+
+def test_a_missing_etcd_is_named(monkeypatch, tmp_path):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    console = Console(record=True)
+    with pytest.raises(BenchError, match="no case has 'etcd'"):
+        bench_failovers({}, 1, "etcd", console)
+    assert "etcd is not on PATH" in console.export_text()
 
 
 def test_an_unknown_case_is_refused():
@@ -24,3 +32,9 @@ def test_an_unknown_case_is_refused():
 def test_each_client_writes_again_after_a_crash():
     gaps_s = bench_failovers({}, 1, f"cluster {KILL}", Console(quiet=True))["gaps_s"]
     assert [list(row) for row in gaps_s.values()] == [[KILL]] * 3
+
+
+@pytest.mark.release
+def test_each_client_writes_again_while_a_host_is_gone():
+    gaps_s = bench_failovers({}, 1, f"proxy {VANISH}", Console(quiet=True))["gaps_s"]
+    assert [list(row) for row in gaps_s.values()] == [[VANISH]] * 2
