@@ -48,6 +48,7 @@ _CHECKED_FIELDS: Final[tuple[str, ...]] = tuple(f"{name}=" for name in (_SHARD_I
 _CHECKSUM: Final = "checksum"
 _LOST_SLOTS: Final = "lostSlots"
 _LEDGER: Final = "slotLedger"
+_FENCE_NUMBER: Final = "fenceNumber"
 _FIELDS_BEFORE_SLOTS: Final = 8
 
 
@@ -64,6 +65,8 @@ def encode_config(state: ClusterState) -> str:
     lost = state.table.lost & ~state.myself.slots
     if lost:
         variables += f" {_LOST_SLOTS} {format_slots(lost)}"
+    if state.key_moves.reserved_number:
+        variables += f" {_FENCE_NUMBER} {state.key_moves.reserved_number}"
     checksum = _checksum([line.split() for line in lines], variables.split())
     return "".join([f"{line}\n" for line in [*lines, f"vars {_CHECKSUM} {checksum} {variables}"]])
 
@@ -118,6 +121,7 @@ def decode_config(text: str, options: ClusterOptions, random: Random) -> Cluster
                 saved = _assemble(nodes, marks, _decode_epochs(variables), options, random)
                 saved.table.lost = parse_slots(variables.get(_LOST_SLOTS, ""))
                 saved.table.ledger = variables.get(_LEDGER, "")
+                saved.key_moves.number = saved.key_moves.reserved_number = _natural(variables.get(_FENCE_NUMBER, "0"))
                 slot_ledger.restore(saved)
                 nodes, marks, node_lines = [], [], []
             else:
@@ -182,7 +186,7 @@ def _decode_variables(words: list[str]) -> dict[str, str]:
     if len(words) % 2 == 0:
         raise ValueError(f"variable {words[-1]!r} has no value")
     values = dict(zip(words[1::2], words[2::2], strict=True))
-    known = (_CHECKSUM, "currentEpoch", "lastVoteEpoch", _LOST_SLOTS, _LEDGER)
+    known = (_CHECKSUM, "currentEpoch", "lastVoteEpoch", _LOST_SLOTS, _LEDGER, _FENCE_NUMBER)
     unknown = [name for name in values if name not in known]
     if unknown:
         raise ValueError(f"unknown variable {unknown[0]!r}")

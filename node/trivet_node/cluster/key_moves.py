@@ -20,6 +20,8 @@ from trivet_wire.slots import key_slot
 
 # The error with which a target refuses a FENCE. The greatest number that it has got from the source follows.
 STALE: Final = b"STALE"
+# Numbers follow the time of day in microseconds, so one reservation lasts for about an hour.
+_RESERVED_NUMBERS: Final = 1 << 32
 
 
 @final
@@ -35,13 +37,15 @@ class Fence:
 
 @final
 class KeyMoves:
-    """The state of a node as a source and as a target. None of it is saved."""
+    """The state of a node as a source and as a target. Only `reserved_number` is saved."""
 
     def __init__(self) -> None:
         # For each slot that the target has set aside: the ID of the source's connection, and the target's config epoch.
         self.set_aside: dict[int, tuple[int, int]] = {}
         # The number of the last FENCE that this node has sent.
         self.number: int = 0
+        # The next process continues from here. Its clock may be behind, and a FENCE of this one may still be under way.
+        self.reserved_number: int = 0
         # For each slot with keys in doubt: their databases and names, with the value of `number` when the doubt began.
         self.doubted: dict[int, dict[tuple[int, bytes], int]] = {}
         # Whether a request to discard keys may still be on its way.
@@ -49,10 +53,16 @@ class KeyMoves:
         # The newest one that this node has accepted, by the ID of the source's shard.
         self.fences: dict[str, Fence] = {}
 
-    def next_number(self, now_ms: int) -> int:
-        """Return the number for a FENCE. The Unix time `now_ms` makes it greater than those of an earlier process."""
+    def take_number(self, now_ms: int) -> bool:
+        """Raise `number` for a FENCE. Return whether nodes.conf must be on disk before that is sent.
+
+        Releases before 0.12 reserve no numbers. The Unix time `now_ms` makes the number greater than theirs.
+        """
         self.number = max(self.number + 1, now_ms * 1000)
-        return self.number
+        if self.number <= self.reserved_number:
+            return False
+        self.reserved_number = self.number + _RESERVED_NUMBERS
+        return True
 
     def doubt(self, database: int, keys: list[bytes]) -> None:
         for key in keys:

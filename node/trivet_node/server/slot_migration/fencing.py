@@ -11,6 +11,7 @@ from itertools import chain, islice
 from typing import Final
 
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, Client
+from trivet_node.cluster.effects import SaveConfig
 from trivet_node.cluster.key_moves import STALE, Fence
 from trivet_node.cluster.nodes import ClusterNode
 from trivet_node.cluster.slot_export import Discard, Export
@@ -42,7 +43,11 @@ def request(server: Server, key: bytes) -> bytes:
 
 
 def _new_fence(server: Server, state: ClusterState) -> list[bytes]:
-    return [b"%d" % state.myself.config_epoch, b"%d" % state.key_moves.next_number(int(server.keyspace.now_ms))]
+    if state.key_moves.take_number(int(server.keyspace.now_ms)):
+        server.drivers.cluster_bus.perform(SaveConfig(True, False))
+        if state.is_saving:
+            server.drivers.cluster_bus.wait_for_save()
+    return [b"%d" % state.myself.config_epoch, b"%d" % state.key_moves.number]
 
 
 def doubt(state: ClusterState, database: int, keys: list[bytes]) -> None:
@@ -114,7 +119,7 @@ def handle_reply(server: Server, state: ClusterState, sent: Discard, reply: byte
     moves = state.key_moves
     words = reply[1:].split()
     if words[:1] == [STALE] and words[1:2] and words[1].isdigit():
-        # The clock of an earlier process was ahead.
+        # An earlier process has reserved no numbers, and its clock was ahead.
         moves.number = max(moves.number, int(words[1]))
     if not reply[1:].startswith(_PASSING_ERRORS):
         moves.end_doubt(sent.keys, sent.number)

@@ -86,7 +86,9 @@ def test_invalid_files_are_refused(text: str, complaint: str) -> None:
 def saved_text() -> str:
     other = f"{OTHER} 127.0.0.1:7002@17002,,shard-id={OTHER},replaced=1,proven=1 master - 0 0 2 connected 200-300"
     ledger = f"{SHARD}/0-100/{OTHER}=7///"
-    return encode_config(decode(f"{MY_LINE} [7->-{OTHER}]\n{other}\n{VARS} slotLedger {ledger} lostSlots 200\n"))
+    return encode_config(
+        decode(f"{MY_LINE} [7->-{OTHER}]\n{other}\n{VARS} slotLedger {ledger} lostSlots 200 fenceNumber 7\n")
+    )
 
 
 def test_no_changed_or_missing_character_alters_more_than_an_address() -> None:
