@@ -318,6 +318,30 @@ def test_each_machine_has_its_own_clocks(world, near, far):
     assert near.process.monotonic_ms() - far.process.monotonic_ms() == 500
 
 
+def test_a_frozen_machine_sees_no_time_pass_and_its_timers_wait(world, near):
+    began_ms, sleep = near.process.monotonic_ms(), near.begin(near.sleep(1000))
+    world.run(400)
+    near.freeze()
+    world.run(5000)
+    near.thaw()
+    world.run(590)
+    assert not sleep.is_done
+    world.run(20)
+    assert sleep.is_done
+    assert near.process.monotonic_ms() - began_ms == 1010
+
+
+def test_a_jump_of_the_clocks_brings_only_their_own_timers_nearer(world, near, far):
+    sleeps = [near.begin(near.sleep(1000)), near.begin(near.sleep(3000)), far.begin(far.sleep(1000))]
+    world.run(1)
+    near.clock.jump(2000)
+    world.run(1)
+    assert [each.is_done for each in sleeps] == [True, False, False]
+    assert near.process.monotonic_ms() - far.process.monotonic_ms() == 2000
+    world.run(1000)
+    assert sleeps[1].is_done
+
+
 def test_a_logged_exception_ends_the_run(near):
     async def swallow():
         try:

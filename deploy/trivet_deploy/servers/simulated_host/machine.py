@@ -6,7 +6,7 @@ from typing import Final
 
 import attrs
 
-from trivet_deploy.servers.simulated_host.clock import MachineClock
+from trivet_deploy.servers.simulated_host.clock import STOPPED, MachineClock
 from trivet_deploy.servers.simulated_host.disk import Storage
 from trivet_deploy.servers.simulated_host.network import Network
 from trivet_deploy.servers.simulated_host.process import SimulatedHost
@@ -208,6 +208,17 @@ class Machine:
     def resume(self) -> None:
         if self.host is not None:
             self.host.resume()
+
+    def freeze(self) -> None:
+        """Stop the process together with its clocks, as a hypervisor can. It will not see that time has passed."""
+        self.pause()
+        self.clock.set_rate(STOPPED)
+
+    def thaw(self) -> None:
+        """Resume the process, and end any fault of its clocks. They keep the time that they show."""
+        if self.clock.has_fault:
+            self.clock.set_rate(1)
+        self.resume()
 
     # What the process tells its machine: see process.Owner.
 

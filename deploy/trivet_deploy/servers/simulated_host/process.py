@@ -162,7 +162,14 @@ class SimulatedHost(Host):
             self._owner.exited(outcome)
 
     def _call_later(self, seconds: float, action: Callable[[], object]) -> Timer:
-        delay_us = math.ceil(seconds * US_PER_S / self._clock.rate) if seconds > 0 else 0
+        """The machine's clock measures this time."""
+        timer = self._call_after_work(seconds / self._clock.rate, action)
+        timer.clock = self._clock if seconds > 0 else None
+        return timer
+
+    def _call_after_work(self, seconds: float, action: Callable[[], object]) -> Timer:
+        """The work of the processor or the disk takes this time, whatever the clock shows."""
+        delay_us = math.ceil(seconds * US_PER_S) if seconds > 0 else 0
         return self._scheduler.call_later(delay_us + _SHORTEST_WAIT_US, action)
 
     def _block_until(self, condition: Callable[[], object]) -> None:
@@ -262,7 +269,7 @@ class SimulatedHost(Host):
         return self._clock.monotonic_us() / US_PER_S
 
     def block(self, seconds: float) -> None:
-        timer = self._call_later(seconds, self.wake)
+        timer = self._call_after_work(seconds, self.wake)
         self._block_until(lambda: timer.action is None)
 
     # Tasks.
@@ -377,7 +384,7 @@ class _DiskThread(Flag):
         self._error: OSError | None = None
 
     def start(self, work: Callable[[], object]) -> None:
-        self._host._call_later(self._host._disk_work_s(), lambda: self._end(work))
+        self._host._call_after_work(self._host._disk_work_s(), lambda: self._end(work))
 
     def finish(self) -> None:
         host = self._host
@@ -398,7 +405,7 @@ class _DiskThread(Flag):
             self._error = error
         # The time of the first fsync has passed already.
         if further_ms := max(0, self._host._syncs_beside - 1) * self._host._owner.storage.sync_ms:
-            self._host._call_later(self._host._wait_for_sync_s(further_ms), self._report)
+            self._host._call_after_work(self._host._wait_for_sync_s(further_ms), self._report)
         else:
             self._report()
 

@@ -19,10 +19,12 @@ _SUSPENDED: Final = object()
 class Timer:
     """A planned call. `action` is None when it has happened or was cancelled."""
 
-    __slots__ = ("action",)
+    __slots__ = ("action", "clock")
 
     def __init__(self, action: Callable[[], object]) -> None:
         self.action: Callable[[], object] | None = action
+        # The machine's clock that measures the delay; None for the time of the simulation.
+        self.clock: object = None
 
     def cancel(self) -> None:
         self.action = None
@@ -56,6 +58,13 @@ class Scheduler:
         self._planned += 1
         heapq.heappush(self._timers, (self.now_us + delay_us, self._planned, timer))
         return timer
+
+    def replan(self, clock: object, new_delay_us: Callable[[int], int]) -> None:
+        """Give each timer of a clock another delay. The function gets the rest of the current one."""
+        for index, (moment_us, number, timer) in enumerate(self._timers):
+            if timer.clock is clock:
+                self._timers[index] = self.now_us + new_delay_us(moment_us - self.now_us), number, timer
+        heapq.heapify(self._timers)
 
     def run(self, duration_us: float = math.inf) -> None:
         """Make the calls of this duration, or until stop(). Raises what a call has raised or passed to fail()."""
