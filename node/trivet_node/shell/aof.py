@@ -18,7 +18,6 @@ from trivet_node.persistence.aof import WAITS_FOR_BASE, time_annotation
 from trivet_node.persistence.aof_history import LoadedTimes
 from trivet_node.persistence.aof_manifest import DAMAGED, EDITED, Manifest, ManifestError, decode_manifest
 from trivet_node.persistence.aof_writer import AofWriter
-from trivet_node.persistence.aux_fields import HistoryPoint
 from trivet_node.server.drivers import AofControl
 from trivet_node.server.persistence import aof
 from trivet_node.server.persistence.aof_loading import AofError
@@ -55,13 +54,7 @@ class AofFiles(AofControl):
         self._server = server
         self._reactor = reactor
         self._saver = saver
-        # The point of the replication history at which the files end, or None.
-        self.history_point: HistoryPoint | None = None
-        # Whether an operator has declared an edit of the loaded files, and whether a repair had cut them.
-        self.was_edited = False
-        self.was_repaired = False
-        # See FileLoading.
-        self.was_torn = False
+        self.loaded = state_file.LoadedFiles()
         # See FileLoading. An operator's edit ends that.
         self.continues_empty_start = False
         self._checksums = Checksums()
@@ -93,12 +86,12 @@ class AofFiles(AofControl):
             if self._server.shutdown.state == FINISHED:
                 self._record_ending()
 
-    async def load(self) -> bool:
-        """Load all files. Return False if there are none. Raises AofError and OSError."""
+    async def load(self) -> None:
+        """Load all files, if there are any, and set `loaded`. Raises AofError and OSError."""
         self._open_folder()
         self._take_over_old_file()
         if not self._manifest.files():
-            return False
+            return
         await self._store_unsynced()
         delay = self._server.config.key_load_delay
         count = _SLOW_COUNT_PER_STEP if delay else _COUNT_PER_STEP
@@ -106,18 +99,16 @@ class AofFiles(AofControl):
         loading = FileLoading(self._host, server, self._directory, self._manifest, self._permitted_repair())
         for _ in loading.steps(count):
             await self._host.sleep(delay_s(delay, count))
-        self._manifest, self._checksums, self.history_point = loading.manifest, loading.checksums, loading.point
+        self._manifest, self._checksums, self._loaded_times = loading.manifest, loading.checksums, loading.times
         change = loading.manifest.change
-        self.was_edited, self.was_repaired = change == EDITED, change not in (EDITED, b"")
-        self.was_torn = loading.was_torn
+        was_edited, was_repaired = change == EDITED, change not in (EDITED, b"")
+        self.loaded = state_file.LoadedFiles(True, was_edited, was_repaired, loading.was_torn, loading.point)
         server.replication.is_damaged = change == DAMAGED
-        self.continues_empty_start = loading.continues_empty_start and not self.was_edited
-        self._loaded_times = loading.times
-        loading.times.is_changed |= self.was_edited or self.was_repaired
-        if self.was_edited:
+        self.continues_empty_start = loading.continues_empty_start and not was_edited
+        loading.times.is_changed |= was_edited or was_repaired
+        if was_edited:
             result = "This replica copies its primary" if server.role.is_replica else "Replicas copy these data"
             server.log.warning(f"The append-only file was edited, so its offset does not count. {result} anew.")
-        return True
 
     async def _store_unsynced(self) -> None:
         """Write all commands to disk again that no clean stop has covered. Raises AofError.
@@ -172,7 +163,7 @@ class AofFiles(AofControl):
                 self._save(manifest)
             except OSError:
                 # An ending that was true stays true while the file grows, so a full disk need not fail the start.
-                if self.was_edited or self.was_repaired:
+                if self.loaded.was_edited or self.loaded.was_repaired:
                     raise
         self._generations.resume(self._loaded_times)
         aof.record_alive(self._server)

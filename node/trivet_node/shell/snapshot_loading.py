@@ -44,8 +44,9 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles, ne
     reader = None
     try:
         is_snapshot_newer = newer.is_snapshot()
-        has_files = not is_snapshot_newer and await aof.load()
-        if not has_files:
+        if not is_snapshot_newer:
+            await aof.load()
+        if not aof.loaded.exist:
             reader = await _load_file(host, server, path)
         if server.config.appendonly:
             if is_snapshot_newer:
@@ -65,11 +66,9 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles, ne
         return True
     set_check(server, CHECK_LOADING, False)
     server.snapshots.loaded(int(server.keyspace.dirty))
-    point = aof.history_point if reader is None else history_point(reader.aux_fields)
-    files = LoadedFiles(has_files, aof.was_edited, aof.was_repaired, aof.was_torn, point)
+    files = aof.loaded if reader is None else LoadedFiles(point=history_point(reader.aux_fields))
     # A replica cannot continue an open slot migration: it needs a full synchronization.
-    if server.slot_imports and server.replication.primary_link:
-        point = None
+    point = None if server.slot_imports and server.replication.primary_link else files.point
     if not _resume(server, point, files, aof) or not _finish_start(server, aof):
         # Clients may be served once more before the process ends.
         set_check(server, CHECK_LOADING, True)

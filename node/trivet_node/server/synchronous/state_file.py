@@ -22,11 +22,11 @@ _BEYOND_ALL_OFFSETS: Final = 1 << 62
 class LoadedFiles:
     """What a start knows about the append-only file. `point` is the last one that it names."""
 
-    exist: bool
-    was_edited: bool
-    was_repaired: bool
-    was_torn: bool
-    point: HistoryPoint | None
+    exist: bool = False
+    was_edited: bool = False
+    was_repaired: bool = False
+    was_torn: bool = False
+    point: HistoryPoint | None = None
 
 
 def peek(server: Server) -> SavedState:
