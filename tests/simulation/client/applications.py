@@ -1,5 +1,6 @@
 """What the tests of the client share: concurrent tasks, clients, and faults."""
 
+import contextlib
 import random
 import time
 
@@ -45,6 +46,25 @@ async def during_a_break(client, *lines):
     for line in ("CLIENT KILL TYPE pubsub", *lines):
         pipeline.command(*line.split())
     await pipeline.execute()
+
+
+def primary_and_replica(servers):
+    if isinstance(servers, LocalCluster):
+        return servers.primary_of("a"), *servers.replicas_of("a")
+    return sorted(servers.nodes, key=lambda node: node.role)
+
+
+async def ask(node, line):
+    with contextlib.suppress(OSError, anyio.EndOfStream, anyio.BrokenResourceError):
+        async with await anyio.connect_tcp(node.host, node.port) as stream:
+            await stream.send(line + b"\r\n")
+            return await stream.receive()
+
+
+async def time_of_first_write(node):
+    while await ask(node, b"SET {a}probe 1") != b"+OK\r\n":  # noqa: ASYNC110
+        await anyio.sleep(0.002)
+    return time.monotonic()
 
 
 async def kill_primary(servers):

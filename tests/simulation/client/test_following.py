@@ -1,13 +1,11 @@
 """After a synchronous failover, a caller is served almost as soon as the new primary serves anybody."""
 
-import contextlib
 from functools import partial
 from time import monotonic
 
-import anyio
 import pytest
 
-from tests.simulation.client.applications import after, connect, together
+from tests.simulation.client.applications import after, ask, connect, primary_and_replica, time_of_first_write, together
 from trivet_client import ConnectionLost
 from trivet_client.core.link import Link
 from trivet_deploy import LocalCluster
@@ -32,25 +30,6 @@ def silent_ports(monkeypatch):
     ports = set()
     monkeypatch.setattr(Socket, "_accept", accept)
     return ports
-
-
-def primary_and_replica(servers):
-    if isinstance(servers, LocalCluster):
-        return servers.primary_of("a"), *servers.replicas_of("a")
-    return sorted(servers.nodes, key=lambda node: node.role)
-
-
-async def ask(node, line):
-    with contextlib.suppress(OSError, anyio.EndOfStream, anyio.BrokenResourceError):
-        async with await anyio.connect_tcp(node.host, node.port) as stream:
-            await stream.send(line + b"\r\n")
-            return await stream.receive()
-
-
-async def time_of_first_write(node):
-    while await ask(node, b"SET {a}probe 1") != b"+OK\r\n":  # noqa: ASYNC110
-        await anyio.sleep(0.002)
-    return monotonic()
 
 
 async def check_lag(servers, client, fault, silent_ports):

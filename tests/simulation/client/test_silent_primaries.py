@@ -6,8 +6,15 @@ from time import monotonic
 import anyio
 import pytest
 
-from tests.simulation.client.applications import after, connect, lasting, machine_of, together
-from tests.simulation.client.test_following import primary_and_replica, time_of_first_write
+from tests.simulation.client.applications import (
+    after,
+    connect,
+    lasting,
+    machine_of,
+    primary_and_replica,
+    time_of_first_write,
+    together,
+)
 from trivet_client import Address, Retry
 from trivet_deploy import LocalCluster
 
