@@ -28,6 +28,7 @@ PROTECTED_MODE: Final = (
 )
 # The server may serve soon, or the sentinels may name another.
 TRANSIENT_ERRORS: Final = (b"-READONLY ", b"-MASTERDOWN ", b"-LOADING ", b"-CLUSTERDOWN ", b"-BUSY ", b"-TRYAGAIN ")
+DISK_ERRORS: Final = (b"-MISCONF ", b"-EXECABORT Transaction discarded because of: MISCONF ")
 # A server sends these to a new connection, and closes it.
 REFUSALS: Final = (b"-DENIED ", b"-ERR max number of clients")
 REPLICA_ROLE: Final = b"$4\r\nrole\r\n$7\r\nreplica\r\n"

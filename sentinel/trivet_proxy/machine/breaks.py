@@ -52,6 +52,11 @@ def break_link(tunnel: TunnelState) -> None:
         _repeat(tunnel, has_receipts=False)
 
 
+def is_failed_disk(tunnel: TunnelState, reply: bytes) -> bool:
+    """Return whether a synchronous primary refuses a request for its disk. A member with a working disk takes over."""
+    return tunnel.bookmarks.is_synchronous and reply.startswith(answers.DISK_ERRORS)
+
+
 def _obstacle(tunnel: TunnelState) -> str | None:
     """Return what would differ on a new link, in a way that the client could not notice."""
     if tunnel.state.is_monitor:

@@ -27,7 +27,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from trivet_proxy.machine import answers, commands
-from trivet_proxy.machine.breaks import NO_BOOKMARKS, break_link, invalidate_keys, take_receipts
+from trivet_proxy.machine.breaks import NO_BOOKMARKS, break_link, invalidate_keys, is_failed_disk, take_receipts
 from trivet_proxy.machine.link import (
     ATTACHED,
     DECLINED,
@@ -209,6 +209,9 @@ def _needs_no_receipt(tunnel: TunnelState) -> bool:
     # After MULTI or CLIENT CACHING, the proxy could not insert the request for a session before a later write.
     if tunnel.in_doubt or tunnel.transaction.is_open or tunnel.state.caching is not None:
         return False
+    # A node with a failed disk would refuse a repeated read again. Its refusal of a session holds the client.
+    if tunnel.breaks != 0:
+        return False
     if not tunnel.unsent:
         return True
     batch = tunnel.unsent[0]
@@ -314,6 +317,7 @@ def take_reply(tunnel: TunnelState, batch: Batch, reply: bytes) -> None:
         tunnel.fail(answers.PROTECTED_MODE)
     elif (
         reply.startswith(answers.TRANSIENT_ERRORS)
+        or is_failed_disk(tunnel, reply)
         or (kind == commands.OWN_CLOSE and is_error)
         or (kind == commands.OWN_ROLE and answers.REPLICA_ROLE in reply)
     ):

@@ -34,9 +34,9 @@ class ReplyScanner:
     """The frames of one connection."""
 
     def __init__(self) -> None:
-        # Of the latest result of whole(): the number of frames, and whether a push may be among them.
+        # Of the latest result of whole(): the number of frames, and whether a push or an error may be among them.
         self.count: i64 = 0
-        self.has_push: bool = False
+        self.has_push_or_error: bool = False
         # The incomplete frame: its size, its scanned parts, and the start of a line that is not scanned yet.
         self.partial_bytes: i64 = 0
         self._parts: list[bytes] = []
@@ -50,7 +50,7 @@ class ReplyScanner:
     def whole(self, data: bytes) -> bytes:
         """Return the frames that `data` completes, and keep the rest. Raises NotResp."""
         if self.partial_bytes == 0:
-            self.has_push = False
+            self.has_push_or_error = False
         elif self._line:
             self.partial_bytes -= len(self._line)
             data, self._line = self._line + data, b""
@@ -68,8 +68,9 @@ class ReplyScanner:
                 break
             if missing == 0:
                 missing = 1
-                if data[position] == PUSH:
-                    self.has_push = True
+                marker: i64 = data[position]
+                if marker == PUSH or marker == ERROR:  # noqa: PLR1714, SIM109 (a tuple is slower)
+                    self.has_push_or_error = True
             missing += self._children - 1
             position = stop
         self.count, self._missing = count, missing

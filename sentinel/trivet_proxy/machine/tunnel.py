@@ -11,7 +11,7 @@ from mypy_extensions import i64
 
 from trivet_proxy.machine import answers, draining, handshake, notifications
 from trivet_proxy.machine.bookmarks import OF_MESSAGES, text_in
-from trivet_proxy.machine.breaks import break_link
+from trivet_proxy.machine.breaks import break_link, is_failed_disk
 from trivet_proxy.machine.delivery import deliver, deliver_frame
 from trivet_proxy.machine.link import RESUBSCRIBE, UNUSED, UP
 from trivet_proxy.machine.proxy import Proxy
@@ -85,7 +85,7 @@ class Tunnel(TunnelState):
         self.ending_since_ms = self.proxy.now_ms
         try:
             frames = scanner.whole(data)
-            _receive(self, frames, scanner.count, scanner.has_push)
+            _receive(self, frames, scanner.count, scanner.has_push_or_error)
         except NotResp:
             self.warn("the primary has sent bytes that are not RESP")
             self.close()
@@ -178,9 +178,9 @@ class Tunnel(TunnelState):
             self.close()
 
 
-def _receive(tunnel: TunnelState, frames: bytes, count: i64, has_push: bool) -> None:
+def _receive(tunnel: TunnelState, frames: bytes, count: i64, has_push_or_error: bool) -> None:
     """Sort `count` whole frames: replies to the proxy, frames for the client, and those that wait for a bookmark."""
-    if not (has_push or tunnel.link.is_alone or tunnel.state.is_subscribed):
+    if not (has_push_or_error or tunnel.link.is_alone or tunnel.state.is_subscribed):
         deliver(tunnel, frames, count)
         return
     link = tunnel.link
@@ -215,5 +215,8 @@ def _release(tunnel: TunnelState, bookmark: bytes) -> None:
 def _take(tunnel: TunnelState, frame: bytes) -> None:
     if tunnel.awaits_own_replies() and not tunnel.state.is_unasked(frame):
         handshake.take_reply(tunnel, tunnel.link.in_flight[0], frame)
+    elif tunnel.breaks == 0 and tunnel.has_request_in_flight() and is_failed_disk(tunnel, frame):
+        # The node refuses the session too, which holds the client. If it does not, the next refusal is passed on.
+        break_link(tunnel)
     else:
         deliver_frame(tunnel, frame)
