@@ -6,6 +6,9 @@
 
 Once the whole snapshot has arrived, steps 2 and 3 end even if the primary fails: no other copy may be left.
 One task does this, and starts again when the link is lost. It sleeps while the link works, and on a primary.
+
+TCP doubles its wait after each lost packet, so a connection can stay silent for as long as a cut has lasted. A
+synchronous replica therefore probes the host of a silent primary, and connects anew as soon as that host answers again.
 """
 
 import contextlib
@@ -15,7 +18,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import IO, Final, TypeVar
 
-from trivet_node.clients.client import Client
+from trivet_node.clients.client import CLOSE_NOW, Client
 from trivet_node.engine import Engine
 from trivet_node.keyspace.databases import new_staging_keyspace
 from trivet_node.keyspace.keyspace import Keyspace
@@ -51,6 +54,7 @@ from trivet_wire.host.sockets import set_keepalive
 from trivet_wire.host.steps import declare_step
 from trivet_wire.host.streams import Stream
 from trivet_wire.host.tasks import TooSlowError
+from trivet_wire.units import MS_PER_S
 
 _Result = TypeVar("_Result")
 
@@ -75,6 +79,10 @@ _RESYNC_WAIT_MAX_S: Final = 3600
 # Each attempt to set data aside costs the primary a snapshot, too.
 _DISK_WAIT_MAX_S: Final = 60.0
 
+# A primary asks its synchronous replicas something at least once in this time.
+_QUESTION_PERIOD_MS: Final = 1000
+_CUT_PROBE_S: Final = 0.5
+
 _ARRIVED: Final = declare_step("full synchronization: the replica has received the snapshot, and has not loaded it")
 
 
@@ -94,6 +102,8 @@ class PrimaryLink(PrimaryLinkControl):
         self._changed = self._host.event()
         self._attempt = self._host.cancel_scope()
         self._retry_s = _RETRY_FIRST_S
+        # Of the latest connection to the current primary. A name would need a lookup, which a cut delays too.
+        self._primary_ip = ""
         self._established_s = 0.0
         self._failed_early = False
         self._resync_wait_s = 0
@@ -133,6 +143,7 @@ class PrimaryLink(PrimaryLinkControl):
     def primary_changed(self) -> None:
         if not self._replaced.has_unwritten_slots():
             self.server.replication.set_aside_error = ""
+        self._primary_ip = ""
         self._resync_wait_s = 0
         self._has_just_diverged = False
         self._retry_s = _RETRY_FIRST_S
@@ -161,17 +172,70 @@ class PrimaryLink(PrimaryLinkControl):
         while True:
             self._changed = self._host.event()
             link = self.server.replication.primary_link
-            if link is None or link.state == CONNECTED:
+            if link is None:
                 await self._changed.wait()
                 continue
             with self._host.cancel_scope() as self._attempt:
-                if self._has_just_diverged:
-                    self._has_just_diverged = False
-                    await self._wait_before_resync()
-                if self._failed_early:
-                    self._failed_early = False
-                    await self._wait_before_retry()
-                await self._connect(link)
+                async with self._host.open_nursery() as nursery:
+                    if self._primary_ip and self.server.config.replication_mode == "sync":
+                        nursery.start_soon(self._restart_after_cut, link)
+                    await self._wait_or_connect(link)
+                    nursery.cancel_scope.cancel()
+
+    async def _wait_or_connect(self, link: PrimaryLinkState) -> None:
+        if link.state == CONNECTED:
+            await self._changed.wait()
+            return
+        if self._has_just_diverged:
+            self._has_just_diverged = False
+            await self._wait_before_resync()
+        if self._failed_early:
+            self._failed_early = False
+            await self._wait_before_retry()
+        await self._connect(link)
+
+    async def _restart_after_cut(self, link: PrimaryLinkState) -> None:
+        """Give up a silent connection, or an attempt to connect, when the primary's host answers again."""
+        was_cut = False
+        await self._host.sleep(_CUT_PROBE_S)
+        while True:
+            if (rest_s := self._rest_of_patience_s(link)) > 0:
+                was_cut = False
+                await self._host.sleep(rest_s)
+                continue
+            next_s = self._host.monotonic_s() + _CUT_PROBE_S
+            is_cut = not await self._host_answers(link.port)
+            if was_cut and not is_cut and self._rest_of_patience_s(link) <= 0:
+                break
+            was_cut = is_cut
+            await self._host.sleep(max(0.0, next_s - self._host.monotonic_s()))
+        self.server.log.notice(f"MASTER {link.name()} can be reached again: replacing the silent connection")
+        if link.client is None:
+            self._attempt.cancel()
+        else:
+            self.server.close_client(link.client, CLOSE_NOW)
+            self.reactor.flush_pending()
+
+    def _rest_of_patience_s(self, link: PrimaryLinkState) -> float:
+        """Return after how long the link may count as silent.
+
+        A primary removes a member whose connection closes. So wait until it has removed this one for its silence.
+        """
+        if link.state != CONNECTED:
+            return 0.0 if link.state in (CONNECTING, HANDSHAKE) else _CUT_PROBE_S
+        chosen_ms = [each.down_after_ms for each in self.server.synchronous.voting.reports() if not each.derives_limits]
+        end_ms = link.contact_ms() + _QUESTION_PERIOD_MS + max([_QUESTION_PERIOD_MS, *chosen_ms])
+        return (end_ms - self.server.stopwatch.clock.monotonic_ms()) / MS_PER_S
+
+    async def _host_answers(self, port: int) -> bool:
+        """Return whether the primary's kernel accepts or refuses a connection. It does so however busy the node is."""
+        with self._host.cancel_scope(_CUT_PROBE_S):
+            try:
+                (await self._host.connect(self._primary_ip, port, None, self.server.config.bind_source_addr)).close()
+            except OSError as error:
+                return isinstance(error, ConnectionRefusedError)
+            return True
+        return False
 
     async def _connect(self, link: PrimaryLinkState) -> None:
         """Try once to connect and synchronize. Wait after a failure; forever if the data can't be stored here."""
@@ -229,6 +293,7 @@ class PrimaryLink(PrimaryLinkControl):
             self.server.log.notice("MASTER <-> REPLICA sync started")
             # A socket has no peer any more when that has reset the connection.
             ends = str(Address(*sock.getpeername()[:2])), str(Address(*sock.getsockname()[:2]))
+            self._primary_ip = sock.getpeername()[0]
             set_keepalive(sock, self.server.config.tcp_keepalive)
             receiver = _Receiver(self._host, stream, timeout_s)
             handshake = await self._do_handshake(link, receiver)

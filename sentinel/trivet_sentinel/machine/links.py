@@ -303,7 +303,7 @@ def _handle_subscription(sentinel: Sentinel, link: Link, reply: Reply) -> None:
     """
     if isinstance(reply, Exception):
         close(sentinel, link)
-        _retry_later(sentinel, link)
+        _retry_later(sentinel, link, sentinel.now_ms)
         return
     link.is_subscribed = True
     # This link gets no PONG. It would seem lost since its creation, and so reconnect slowly after a promotion.
@@ -325,7 +325,8 @@ def lost(sentinel: Sentinel, link_id: int) -> None:
     if link.is_probed and was_open and link.port is Port.IN_USE:
         reconnect(sentinel, link)
     else:
-        _retry_later(sentinel, link)
+        # An attempt that has timed out has waited long enough. A synchronous node needs the votes soon after a cut.
+        _retry_later(sentinel, link, link.attempted_ms if link.is_probed and not was_open else sentinel.now_ms)
     if link.is_probed and (link.port is Port.OPEN or (was_open and link.port is not Port.CLOSED)):
         _probe(sentinel, link)
     _review_users(sentinel, link)
@@ -347,9 +348,9 @@ def probed(sentinel: Sentinel, event: PortProbed) -> None:
             _review_users(sentinel, link)
 
 
-def _retry_later(sentinel: Sentinel, link: Link) -> None:
+def _retry_later(sentinel: Sentinel, link: Link, from_ms: int) -> None:
     lost_for_ms = sentinel.now_ms - (link.waiting_since_ms or sentinel.now_ms)
-    link.retry_at_ms = sentinel.now_ms + (RETRY_MS if lost_for_ms < RETRY_SLOW_AFTER_MS else RETRY_SLOW_MS)
+    link.retry_at_ms = from_ms + (RETRY_MS if lost_for_ms < RETRY_SLOW_AFTER_MS else RETRY_SLOW_MS)
     sentinel.wake_at(link.retry_at_ms)
 
 
