@@ -53,6 +53,7 @@ RETRY_DELAY_MS: Final = (100, 500)
 SYNC_WAIT_MS: Final = 15_000
 NO_GOOD_REPLICA_RECHECK_MS: Final = 500
 RETURN_DELAY_MS: Final = 1000
+EARLY_PROMOTION_MS: Final = 300
 
 _SAVE_ROLE: Final = ("CONFIG", "REWRITE")
 
@@ -66,7 +67,7 @@ _EARLY_PROMOTION_SENT: Final = declare_step("sentinel failover: a sentinel has s
 def promote_member_early(sentinel: Sentinel, group: Group) -> None:
     """With synchronous replication, promote a member as soon as the primary is down for a majority.
 
-    If sentinels choose different members, the record lets one win. The election goes on in case this attempt fails.
+    If sentinels choose different members, the record lets one win. An election follows if this attempt fails.
     """
     since_ms = group.objectively_down_since_ms
     if since_ms in (None, group.promoted_early_for_ms) or not record.is_primary(sentinel, group, group.primary):
@@ -93,8 +94,7 @@ def promote_member_early(sentinel: Sentinel, group: Group) -> None:
 
 def start_if_due(sentinel: Sentinel, group: Group) -> None:
     """Start an election if the primary is objectively down or asks for one, and a replica can be promoted."""
-    # The saves of an election would delay those of the ballot.
-    if record.is_successor_voting(sentinel, group) or not election.should_start(sentinel, group):
+    if _awaits_member(sentinel, group) or not election.should_start(sentinel, group):
         return
     replica = select_replica(sentinel, group)
     if replica is None:
@@ -107,6 +107,15 @@ def start_if_due(sentinel: Sentinel, group: Group) -> None:
         election.start(sentinel, group)
         assert group.failover is not None
         group.failover.is_succession = replica is successors.find(sentinel, group)
+
+
+def _awaits_member(sentinel: Sentinel, group: Group) -> bool:
+    """Return whether a member is about to take over without an election, whose saves would delay its ballot."""
+    since_ms = group.objectively_down_since_ms
+    is_asked = since_ms == group.promoted_early_for_ms or record.is_primary(sentinel, group, group.primary)
+    if since_ms is not None and is_asked and not sentinel.is_due(since_ms + EARLY_PROMOTION_MS):
+        return True
+    return record.is_successor_voting(sentinel, group)
 
 
 def _announce_wait(sentinel: Sentinel, group: Group) -> None:

@@ -162,8 +162,10 @@ def _pong(sentinel: Sentinel, link: Link, reply: Reply) -> None:
             link.last_ready_ms = max(link.last_ready_ms, sentinel.now_ms - link.busy_ms)
         is_late = link.waiting_since_ms is not None and sentinel.now_ms - link.waiting_since_ms > RETRY_MS
         if link.waiting_since_ms is not None and link.port is not Port.OPEN:
-            # If a probe has overtaken the answer, the process was slow, and not the link.
-            link.silence.add_answer(sentinel.now_ms - max(link.waiting_since_ms, link.opened_ms), sentinel.now_ms)
+            # The limit is for the network: the quickest of some answers counts, and none that a probe has overtaken.
+            link.delays_ms.append(sentinel.now_ms - max(link.waiting_since_ms, link.opened_ms))
+            if len(link.delays_ms) == link.delays_ms.maxlen:
+                link.silence.add_answer(min(link.delays_ms), sentinel.now_ms)
         if is_late or link.port is Port.CLOSED:
             _review_users(sentinel, link)
         link.waiting_since_ms, link.port = None, Port.IN_USE

@@ -97,6 +97,8 @@ class Link:
     probe_id: int = 0
     # Whether a node of a synchronous shard with `derives_limits` is at the other end.
     derives_limit: bool = False
+    # How long the latest answers to PING have taken.
+    delays_ms: deque[int] = attrs.field(factory=lambda: deque(maxlen=3))
     silence: SilenceLimit = attrs.field(factory=SilenceLimit)
     users: int = 1
     # The new names of commands at the server (sentinel rename-command), from their names in lower case.

@@ -137,6 +137,25 @@ def test_a_blocked_primary_keeps_its_role(simulate, duration_ms) -> None:
     assert ms_until_down(stage) < PING_PERIOD_MS + FLOOR_MS + REPLY_MS
 
 
+def test_slow_answers_of_the_process_do_not_lengthen_the_limit(simulate) -> None:
+    stage = begin(simulate)
+    for _ in range(5):
+        ms_until(stage, lambda: stage.sentinels[1].host.monotonic_ms() - primary_links(stage)[1].ping_sent_ms == 440)
+        block(stage.primary, 140)
+        stage.run(2 * PING_PERIOD_MS)
+    assert all(link.silence.limit_ms(CAP_MS) < FLOOR_MS + REPLY_MS for link in primary_links(stage))
+
+
+@pytest.mark.parametrize("fault", ["kill", "lose_power"])
+def test_no_election_competes_with_the_member_for_the_disks(simulate, fault) -> None:
+    stage = begin(simulate)
+    for each in stage.system.servers:
+        each.storage.sync_ms = 15
+    getattr(stage.primary, fault)()
+    ms_until(stage, lambda: is_named_by_all(stage, stage.replica))
+    assert not stage.has_logged("+try-failover")
+
+
 def test_a_primary_that_stays_blocked_is_replaced_after_down_after(simulate) -> None:
     stage = begin(simulate)
     stage.primary.pause()
