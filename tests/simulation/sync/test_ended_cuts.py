@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from tests.simulation.sync.stage import REACTION_MS, Stage, leads
-from tests.simulation.sync.test_vanished_hosts import CLUSTER, PAIR, begin, block
+from tests.simulation.sync.timing import CLUSTER, PAIR, begin, block
 from trivet_deploy.internal.selftest.system import GROUP
 from trivet_deploy.servers.simulated_host.network import Network
 

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, Stage, leads
+from tests.simulation.sync.timing import is_named_by_all, ms_until
 from trivet_deploy.internal.selftest.rules import watch_rules
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_deploy.servers.simulated_host.machine import BrokenRule
@@ -26,13 +27,6 @@ def stage(simulate) -> Stage:
     return stage
 
 
-def ms_until(stage, condition) -> float:
-    world = stage.system.world
-    start_ms = world.now_ms
-    assert world.run_until(condition, REACTION_MS, every_ms=1)
-    return world.now_ms - start_ms
-
-
 def reset_links(stage, sentinels=None) -> None:
     addresses = [each.address for each in sentinels or stage.sentinels]
     for connection in stage.primary.interface.connections():
@@ -43,11 +37,6 @@ def reset_links(stage, sentinels=None) -> None:
 def refuse(stage, sentinels):
     pairs = [(each.address, stage.primary.address) for each in sentinels]
     return stage.system.world.network.refuse(pairs, stage.primary.port)
-
-
-def is_named_by_all(stage, node) -> bool:
-    named = ([group.current_primary().address.host for group in each.state.groups.values()] for each in stage.sentinels)
-    return all(node.address in hosts for hosts in named)
 
 
 def assert_unsuspected(stage) -> None:

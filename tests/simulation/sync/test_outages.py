@@ -1,10 +1,9 @@
 """For how long clients wait after a stop or a crash, and how a shard treats its leases while it is busy or idle."""
 
-import itertools
-
 import pytest
 
 from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, SLOT, Stage, leads
+from tests.simulation.sync.timing import Caller
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_node.server.drivers import CronControl
 
@@ -12,27 +11,6 @@ pytestmark = pytest.mark.long
 
 LEASE_MS = 150
 ENDLESS_SCRIPT = "while true do end"
-
-
-class Caller:
-    """Sends a request every 5 ms, to the first node of the first shard that accepts it."""
-
-    def __init__(self, stage: Stage, *request: str) -> None:
-        self.system, self.request = stage.system, request
-        self.successes_ms = [self.system.world.now_ms]
-        self.system.operator.begin(self._run())
-        stage.run(5 * REPLY_MS)
-
-    async def _run(self) -> None:
-        while True:
-            for node in self.system.shards[0]:
-                if node.is_running and isinstance(await self.system.operator.call(node, *self.request), bytes):
-                    self.successes_ms.append(self.system.world.now_ms)
-                    break
-            await self.system.operator.sleep(5)
-
-    def gaps_ms(self) -> list[float]:
-        return [end - begin for begin, end in itertools.pairwise([*self.successes_ms, self.system.world.now_ms])]
 
 
 def count(stage: Stage, text: str) -> int:

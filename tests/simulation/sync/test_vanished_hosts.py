@@ -4,9 +4,7 @@ import attrs
 import pytest
 
 from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, Stage, leads
-from tests.simulation.sync.test_ended_nodes import is_named_by_all, ms_until
-from tests.simulation.sync.test_outages import Caller
-from trivet_deploy.internal.selftest.rules import watch_rules
+from tests.simulation.sync.timing import CLUSTER, PAIR, PROXY, Caller, begin, block, is_named_by_all, ms_until
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, GROUP, Deployment
 from trivet_sentinel.machine import record
 from trivet_sentinel.machine.events import Received
@@ -15,33 +13,15 @@ from trivet_wire.silence import FLOOR_MS
 
 pytestmark = pytest.mark.long
 
-CLUSTER = Deployment(3, appendfsync="always", shipped="trivet up")
-PAIR = Deployment(appendfsync="always", shipped="trivet up --no-cluster")
-PROXY = Deployment(appendfsync="always", shipped="deploy/proxy")
 CAP_MS = 2000
 PING_PERIOD_MS = CAP_MS // 4
 DOWN = "+sdown master"
-
-
-def begin(simulate, shape: Deployment = PAIR) -> Stage:
-    stage = Stage(simulate(shape))
-    watch_rules(stage.system)
-    stage.run(REACTION_MS)
-    stage.system.world.timeline.clear()
-    return stage
 
 
 def vanish(stage: Stage):
     """A sentinel shares the primary's host."""
     gone = [stage.primary, stage.sentinels[0]]
     return stage.cut(gone, stage.system.others(*gone))
-
-
-def block(server, duration_ms: int) -> None:
-    async def work() -> None:
-        server.host.block(duration_ms / 1000)
-
-    server.host.start_task(work())
 
 
 def ms_until_down(stage: Stage) -> float:
