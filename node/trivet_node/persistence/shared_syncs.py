@@ -2,8 +2,8 @@
 
 If each fsync began at the end of the last one, such clients would form two groups that take turns, and each write would
 wait for two fsyncs. So the next write to the file waits until the writers of the last fsync have written again, but no
-longer than that fsync has taken. That time counts from their replies, which may have waited for a member. It waits only
-if most writers came back in time after the fsync before. Clients that pause between their writes would gain nothing.
+longer than that fsync has taken. It waits only if most writers came back in time after the fsync before. Clients that
+pause between their writes would gain nothing from the delay.
 """
 
 from typing import Final, final
@@ -21,8 +21,6 @@ class SharedSyncs:
 
     def __init__(self) -> None:
         self.delay_end_ms: i64 = 0
-        self._delay_ms: i64 = 0
-        self._ended_ms: i64 = 0
         # The clients with writes in the buffer, in the running fsync, and in the last one.
         self._buffered: i64 = 0
         self._syncing: i64 = 0
@@ -44,13 +42,7 @@ class SharedSyncs:
     def sync_ended(self, write: i64, duration_ms: i64, now_ms: i64) -> None:
         self._is_worth_waiting = 2 * self._returned > self._synced
         self._synced, self._synced_write, self._returned = self._syncing, write, 0
-        # The clock rounds down, so up to a millisecond of the delay is over already.
-        self._delay_ms = min(duration_ms + 1, _DELAY_MAX_MS) if duration_ms >= _DELAY_MIN_MS else 0
-        self._ended_ms, self.delay_end_ms = now_ms, now_ms + self._delay_ms
-
-    def replies_left(self, now_ms: i64) -> None:
-        if now_ms < self._ended_ms + self._delay_ms:
-            self.delay_end_ms = now_ms + self._delay_ms
+        self.delay_end_ms = now_ms + (min(duration_ms, _DELAY_MAX_MS) if duration_ms >= _DELAY_MIN_MS else 0)
 
     def must_wait(self, now_ms: i64) -> bool:
         return self._is_worth_waiting and self._returned < self._synced and now_ms < self.delay_end_ms

@@ -254,8 +254,6 @@ def _advance(server: Server) -> None:
     released = held.advance(file.last_write, offset, stored_write if is_ledger_saved else -1, is_unfinished, now_ms)
     for client in released:
         server.mark_pending(client)
-    if released:
-        file.sharing.replies_left(now_ms)
     if released and held.is_drained() and server.replication.failover.state == WAITS_FOR_SYNC:
         server.tick_soon()
     if file.unsaved.are_hidden and not is_unfinished:

@@ -15,12 +15,3 @@ def test_a_write_that_could_not_wait_ends_the_delay():
     assert sharing.must_wait(21)
     sharing.written()
     assert not sharing.must_wait(21)
-
-
-def test_the_delay_counts_from_the_replies_if_a_member_was_a_little_later():
-    sharing = SharedSyncs()
-    sharing.sync_ended(1, 9, 100)
-    sharing.replies_left(103)
-    assert sharing.delay_end_ms == 107
-    sharing.replies_left(106)
-    assert sharing.delay_end_ms == 107
