@@ -102,6 +102,8 @@ class Client:
         # Output that waits for the members, which also counts as unsent, and output that may leave now.
         self.held_chunks: i64 = 0
         self.released: list[bytes] = []
+        # How many of those chunks wait for no disk.
+        self.held_reads: i64 = 0
         # How many bytes at the beginning of `reply` need not wait for the members. -1: see omit_reply().
         self.dataless_bytes: i64 = 0
         # If `reply` ends at this position, it shows no write that a member may lack.

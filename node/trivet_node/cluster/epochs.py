@@ -66,11 +66,11 @@ _FORBIDDEN: Final[dict[EpochCause, int]] = {
     # Another primary has the same epoch, and the same slots. No node confirms the claim before that is settled.
     # Or it claims slots whose move it has missed: claims/missed_moves.py checks that this node was not replaced.
     EpochCause.DISPUTE: _REPLICA | _HANDING_OVER | _UNHEARD,
-    # Another node claims slots of the ledger. The leases of the members prove that this node is the primary.
+    # Another node claims slots of the ledger. The answers of the members prove that this node is the primary.
     EpochCause.DEFENCE: _REPLICA,
     # The target of an atomic move claims its slots. The caller excludes an export with an older reserved epoch.
     EpochCause.IMPORT: _REPLICA | _UNCONFIRMED,
-    # The source outdates the epoch that the target has reserved. The confirmation, or the leases, come first.
+    # The source outdates the epoch that the target has reserved. Other primaries or the members confirm it first.
     EpochCause.FAILED_EXPORT: _REPLICA,
     # Slots were on their way to this shard, and have no owner.
     EpochCause.ABANDONED_SLOTS: _REPLICA | _HANDING_OVER | _UNCONFIRMED | _UNHEARD | _NOT_NAMED,

@@ -3,7 +3,7 @@
 Epochs alone are not enough. A replica that has not heard of a move would claim the moved slots with a newer epoch when
 it is promoted, and the target would delete acknowledged writes. The rules:
 
-    replicate   The ledger travels with each lease request. No later output leaves before all members have saved it.
+    replicate   A new ledger travels with a question. No later output leaves before all members have saved it.
     restore     A promoted or restarted primary has the slots and open slots of its ledger.
     keep        A claim of another shard takes no slot of the ledger. The primary answers it with a newer epoch.
                 It also outdates a former primary of its own shard that has the same epoch, and may be silent for good.
@@ -144,7 +144,7 @@ def _rival_epoch(state: ClusterState) -> int:
 
 
 def defend(state: ClusterState) -> bool:
-    """Outdate the claims of rivals. Return whether there were any. This node needs the leases."""
+    """Outdate the claims of rivals. Return whether there were any. The members must have confirmed this node."""
     epoch, has_rival = _rival_epoch(state), is_contested(state)
     state.table.contested_epoch = NEVER
     if not has_rival:

@@ -5,7 +5,7 @@ from typing import Final
 from trivet_node.command import Command
 from trivet_node.commands.bitmaps import bitfields, bitmaps
 from trivet_node.commands.cluster import cluster
-from trivet_node.commands.connections import client, connection, pubsub, receipts, transactions
+from trivet_node.commands.connections import client, connection, pubsub, receipts, replconf, transactions
 from trivet_node.commands.debug import debug
 from trivet_node.commands.geo import geo
 from trivet_node.commands.geo import searches as geo_searches
@@ -121,6 +121,7 @@ COMMANDS: Final[list[Command]] = [
     *memory.COMMANDS,
     *monitor.COMMANDS,
     *replication.COMMANDS,
+    *replconf.COMMANDS,
     *shutdown.COMMANDS,
     *slowlog.COMMANDS,
     *acl.COMMANDS,

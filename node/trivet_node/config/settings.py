@@ -337,6 +337,8 @@ class Config:
     replica_replaced_files: int = setting(_NATURAL, 2)
     # Only in Trivet: see server/synchronous/. Empty if the user names none: the node then follows its shard.
     replication_mode: str = setting(Choice("async", "sync"), "")
+    # Only in Trivet: for how long an answer of a member also confirms later reads, if no clock stops meanwhile.
+    replica_lease_milliseconds: int = setting(Integer(0, 250), 0)
     # Only in Trivet: the limits of receipts. The count is that of unconnected sessions; the age is in seconds.
     receipts_max_memory: int = setting(_BYTES, 64 * _MB)
     receipts_max_sessions: int = setting(_NATURAL, 100_000)

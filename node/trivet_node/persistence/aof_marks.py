@@ -82,7 +82,7 @@ class NodeState(NamedTuple):
     importing: int
     # The slots that have any owner.
     assigned: int
-    # A primary does not serve while it recovers, hands over, lacks its lease, or finds its claim or cluster in doubt.
+    # A primary does not serve while it recovers, hands over, waits for a vote, or finds its claim or cluster in doubt.
     is_serving: bool
     # A replica has moved to this shard, and still has the data of another one.
     has_foreign_data: bool

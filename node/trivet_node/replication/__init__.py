@@ -10,6 +10,7 @@
     writes.py           which commands of a stream are writes
     replicas.py         on a primary: its replicas
     primary_link.py     on a replica: the link to its primary
+    member_messages.py  what a synchronous primary and its members tell each other
     handshake.py        on a replica: the requests before the stream
     snapshot_parser.py  on a replica: the snapshot of a full synchronization
     failover.py         the state of the FAILOVER command

@@ -8,6 +8,7 @@ stream again from MULTI on.
 from typing import Final, final
 
 from trivet_node.clients.client import Client
+from trivet_node.replication.member_messages import Question
 from trivet_wire.requests import ProtocolError, RequestParser
 
 CONNECT: Final = 0
@@ -46,9 +47,9 @@ class PrimaryLinkState:
         self.keeps_only_copy: bool = False
         # The primary has requested an acknowledgement.
         self.acknowledgement_due: bool = False
-        # The last offset that this node has acknowledged as a member, or -1, and the unanswered lease request.
+        # The last offset that this node has acknowledged as a member, or -1, and the question that it has to answer.
         self.stored_offset: int = -1
-        self.lease_request: list[bytes] | None = None
+        self.question: Question | None = None
         # What has arrived during a long command, and follows `_received`. The scanner has parsed both.
         self.early: list[bytes] = []
         self._scanner: RequestParser | None = None
@@ -79,7 +80,7 @@ class PrimaryLinkState:
         self.keeps_only_copy = False
         self.acknowledgement_due = False
         self.stored_offset = -1
-        self.lease_request = None
+        self.question = None
         self.take_early()
         self._received = []
         self._forwarded = 0

@@ -583,7 +583,8 @@ def _hold_writes(server: Server, hold: bool) -> None:
     if hold == holds_writes(server):
         return
     if hold:
-        pause.pause(server, BY_CLUSTER, WRITES, NO_END_MS)
+        is_handover = server.cluster is not None and server.cluster.state.manual_failover.replica_id != ""
+        pause.pause(server, BY_CLUSTER, pause.kind_for_handover(server) if is_handover else WRITES, NO_END_MS)
     else:
         pause.unpause(server, BY_CLUSTER)
 

@@ -26,7 +26,6 @@ from trivet_node.server.scripting import sharing
 from trivet_node.server.search import waiting as search
 from trivet_node.server.state import CHECK_PAUSED, Server
 from trivet_node.server.synchronous import driver as synchronous
-from trivet_node.server.synchronous.timing import is_step_due
 
 # For how long one tick frees deleted values, and how many values and elements it frees between two looks at the clock.
 # The last values of a database leave many arenas empty. Returning each of these to the system takes 0.1 ms.
@@ -72,9 +71,7 @@ def tick(server: Server, now_ms: int) -> bool:
     sharing.tick(server)
     server.stats.sample(server.monotonic_ms)
     replication_cron.tick(server)
-    if is_step_due(server):
-        synchronous.advance(server)
-    synchronous.report_watermark(server)
+    synchronous.tick(server)
     if first_replicas.tick(server):
         pause.release_clients(server)
     handover.leave_failed_disk(server)

@@ -309,7 +309,7 @@ class SocketControl:
         raise NotImplementedError
 
     def answer_primary(self) -> None:
-        """Grant the leases that the primary asks for while a command still runs."""
+        """Answer the questions of the primary while a command still runs."""
 
     def close_now(self, client: Client) -> None:
         """Close a connection before the end of the burst, without its output."""

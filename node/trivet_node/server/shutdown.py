@@ -36,7 +36,7 @@ from trivet_node.server.shutdown_state import (
 )
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
-from trivet_node.server.synchronous import leases, state_file
+from trivet_node.server.synchronous import questions, state_file
 from trivet_wire.units import MS_PER_S
 
 FAILED: Final = b"ERR Errors trying to SHUTDOWN. Check logs."
@@ -172,7 +172,7 @@ def _finish(server: Server) -> bool:
     server.shutdown.state = FINISHED
     # Other requests of the same burst must not run any more.
     pause.pause(server, BY_SHUTDOWN, EVERYTHING, NO_END_MS)
-    leases.give_up(server)
+    questions.give_up(server)
     server.drivers.process.end()
     return True
 

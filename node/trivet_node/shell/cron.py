@@ -21,7 +21,7 @@ from trivet_wire.units import MS_PER_S
 
 # Wake-ups are most of the processor time of an idle node.
 _IDLE_TICK_S: Final = 0.25
-_LEASE_TICK_S: Final = 0.1
+_SYNCHRONOUS_TICK_S: Final = 0.1
 
 
 @final
@@ -105,7 +105,7 @@ class Cron(CronControl):
             # check_absence() needs a call this often.
             tick_s = min(tick_s, _IDLE_TICK_S)
         if self._server.held_replies.is_on or self._server.config.replication_mode == "sync":
-            tick_s = min(tick_s, _LEASE_TICK_S)
+            tick_s = min(tick_s, _SYNCHRONOUS_TICK_S)
         self._reactor.is_cron_idle = not self._engine.needs_ticks()
         if self._reactor.is_cron_idle:
             tick_s = max(tick_s, _IDLE_TICK_S)

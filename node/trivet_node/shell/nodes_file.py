@@ -2,7 +2,7 @@
 
     messages    They wait with the save, in their order, because each one shows this node's epochs.
     commands    One that changes the cluster's state calls wait_for_save(), and answers peers meanwhile.
-    clients     While ClusterState.is_saving, a primary acknowledges no write, and a member grants no lease.
+    clients     While ClusterState.is_saving, a primary acknowledges no write, and a member confirms no ledger.
 
 A text of at most 4 KB overwrites the file at once, so that it survives the end of the process. If it must be durable,
 one fsync follows in the background. A longer text replaces the file in the background, which takes two fsyncs. Saves

@@ -9,7 +9,7 @@ Within a burst, all requests run before the first reply is sent. The replication
 the process is killed in between, no acknowledged write is lost. A script that exceeds `busy-reply-threshold` may never
 end, so the replies to the requests before it are sent then, in the same order.
 
-Only _poll(), answer_sentinels() and _grant_leases() read sockets, and only _flush() takes output. server/output.py
+Only _poll(), answer_sentinels() and _answer_questions() read sockets, and only _flush() takes output. server/output.py
 decides what may leave.
 """
 
@@ -35,6 +35,7 @@ from trivet_node.clients.client import (
     Client,
 )
 from trivet_node.engine import Engine
+from trivet_node.replication import member_messages
 from trivet_node.server import output
 from trivet_node.server.cluster import check_absence, holds_writes, lost_slots, may_be_replaced
 from trivet_node.server.connections.busy import is_ping_link, may_be_answered
@@ -45,7 +46,7 @@ from trivet_node.server.execution.tracking import send_broadcasts
 from trivet_node.server.failover.patience import client_to_notify, continue_period, end_period
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import CHECK_BUSY
-from trivet_node.server.synchronous.leases import grant_while_busy
+from trivet_node.server.synchronous import questions
 from trivet_node.shell.other_tasks import OtherTasks
 from trivet_node.shell.refusals import Refusals
 from trivet_node.values.progress import PROGRESS
@@ -75,8 +76,8 @@ _FLUSH_BYTES: Final = 4 * 1024 * 1024
 _CHUNK_BYTES: Final = 16 * 1024
 # Until a burst is this old, sentinels wait for the next one, which can answer all their requests.
 _LONG_WORK_US: Final = 50_000
-# Until a burst is this old, a lease request waits for the next one.
-_LEASE_DELAY_US: Final = 20_000
+# Until a burst is this old, a question of the primary waits for the next one.
+_ANSWER_DELAY_US: Final = 20_000
 # With TLS, one read returns one record.
 _READS_AHEAD_MAX: Final = 16
 _READ_EVENTS: Final = READABLE | BROKEN
@@ -274,19 +275,19 @@ class Reactor(SocketControl):
         server = self.engine.server
         self.answer_sentinels()
         if server.local_member.name:
-            self._grant_leases(b"MEMBER")
+            self._answer_questions(member_messages.MEMBER)
         if server.cluster is not None and server.shutdown.state != FINISHED:
             server.serve_during_command(server.drivers.cluster_bus.serve_while_busy)
 
     def answer_primary(self) -> None:
-        self._grant_leases(b"BUSY")
+        self._answer_questions(member_messages.BUSY)
 
-    def _grant_leases(self, verdict: bytes) -> None:
+    def _answer_questions(self, status: bytes) -> None:
         server = self.engine.server
         link = server.role.link
         entry = None if link is None or link.client is None else self._sockets.get(link.client.fd)
         # Beside a script that exceeds busy-reply-threshold, bursts go on, but leave this link out.
-        is_early = 0 <= server.stopwatch.clock.lap_us() - self._burst_began_us < _LEASE_DELAY_US
+        is_early = 0 <= server.stopwatch.clock.lap_us() - self._burst_began_us < _ANSWER_DELAY_US
         if link is None or entry is None or (is_early and server.checks & CHECK_BUSY == 0):
             return
         # Errors leave the link open, because the running command may have come from it. The next burst closes it.
@@ -298,7 +299,7 @@ class Reactor(SocketControl):
                     break
                 server.stats.replication_input_bytes += len(data)
                 entry.client.last_active_ms = server.stopwatch.clock.monotonic_ms()
-                answer = grant_while_busy(server, link, data, verdict) or answer
+                answer = questions.answer_while_busy(server, link, data, status) or answer
         if answer and not entry.unsent:
             entry.add_unsent(answer)
             with contextlib.suppress(OSError):

@@ -17,6 +17,14 @@ def write_that_the_replica_lacks(stage: Stage) -> None:
     stage.read_after_failover()
 
 
+def write_that_the_replica_has_not_stored(stage: Stage) -> None:
+    fail = stage.stall_replica_disk()
+    stage.append(stage.primary)
+    stage.read(stage.primary)
+    fail()
+    stage.read_after_failover()
+
+
 def removal_that_is_never_decided(stage: Stage) -> None:
     stage.isolate(stage.primary)
     stage.reach(stage.primary, "sync: the primary proposes a configuration")

@@ -15,6 +15,8 @@ REPLY_MS = 20
 REACTION_MS = 2 * DOWN_AFTER_MS
 # The first shard has this slot.
 SLOT = int(key_slot(b"b"))
+LEASE_MS = 150
+WITH_LEASES = Deployment(settings={"replica-lease-milliseconds": LEASE_MS})
 
 
 def cluster(shards: int, mode: str = "sync") -> Deployment:
@@ -77,6 +79,20 @@ class Stage:
             server.kill()
             server.start()
         self.run(REPLY_MS)
+
+    def stall_replica_disk(self) -> Callable[[], None]:
+        """Let the replica answer, but store nothing. The result kills the primary, and reboots the replica."""
+        storage, usual_ms = self.replica.storage, self.replica.storage.sync_ms
+        storage.sync_ms = REACTION_MS
+
+        def fail() -> None:
+            self.primary.kill()
+            self.replica.lose_power(loses_all_unsynced=True)
+            storage.sync_ms = usual_ms
+            self.restart(self.replica)
+            self.run(DOWN_AFTER_MS // 2)
+
+        return fail
 
     def remove_replica(self) -> Callable[[], None]:
         """Cut the replica off until it is no member. Return the repair."""

@@ -8,7 +8,7 @@ import pytest
 
 from tests.simulation.mends import returning
 from tests.simulation.sync import scenarios
-from tests.simulation.sync.stage import Stage, cluster
+from tests.simulation.sync.stage import WITH_LEASES, Stage, cluster
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.disk import SimulatedDisk
 from trivet_node.server import output
@@ -118,7 +118,13 @@ def own_offset(_real, _acknowledgements, offset):
 
 
 RULES = {
-    "wait for members": Rule(scenarios.write_that_the_replica_lacks, Acknowledgements, "stored_offset", own_offset),
+    "wait for members": Rule(
+        scenarios.write_that_the_replica_has_not_stored,
+        Acknowledgements,
+        "stored_offset",
+        own_offset,
+        shape=Deployment(appendfsync="always"),
+    ),
     "store, then acknowledge": Rule(
         scenarios.power_failure_of_the_replica,
         SimulatedDisk,
@@ -145,7 +151,12 @@ RULES = {
     "members only": Rule(scenarios.promotion_of_a_removed_replica, InSyncSet, "is_member", returning(True)),
     # The node goes on granting leases, so it can never serve.
     "fence": Rule(
-        scenarios.promotion_beside_a_connected_primary, LocalMember, "fence", returning(None), "in vain for a write"
+        scenarios.promotion_beside_a_connected_primary,
+        LocalMember,
+        "fence",
+        returning(None),
+        "in vain for a write",
+        WITH_LEASES,
     ),
     "data id after a power failure": Rule(scenarios.power_failure_of_the_replica, machine_module, "judge", keep_ids),
     "data id of replaced files": Rule(scenarios.older_files_on_the_replica, machine_module, "judge", keep_ids),
@@ -160,10 +171,12 @@ RULES = {
         pass_replies(b"$"),
         "old data: read .* after read",
     ),
-    "read lease": Rule(scenarios.read_on_a_replaced_primary, Acknowledgements, "lease_end_ms", returning(FOREVER)),
-    "wait for granted leases": Rule(scenarios.read_on_a_replaced_primary, LocalMember, "grant_lease", returning(None)),
+    "question": Rule(scenarios.read_on_a_replaced_primary, Acknowledgements, "confirm", returning(True)),
+    "wait for granted leases": Rule(
+        scenarios.read_on_a_replaced_primary, LocalMember, "grant_lease", returning(None), shape=WITH_LEASES
+    ),
     "wait for leases after a restart": Rule(
-        scenarios.read_after_a_restart_of_the_successor, driver, "start", forget_earlier_leases
+        scenarios.read_after_a_restart_of_the_successor, driver, "start", forget_earlier_leases, shape=WITH_LEASES
     ),
     "unknown outcome": Rule(
         scenarios.replacement_with_a_held_write, HeldReplies, "drop_held", reply_with_errors, "refused"

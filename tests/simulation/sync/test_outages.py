@@ -1,15 +1,14 @@
-"""For how long clients wait after a stop or a crash, and how a shard treats its leases while it is busy or idle."""
+"""For how long clients wait after a stop or a crash, and how a primary asks its members while it is busy or idle."""
 
 import pytest
 
-from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, SLOT, Stage, leads
+from tests.simulation.sync.stage import LEASE_MS, REACTION_MS, REPLY_MS, SLOT, WITH_LEASES, Stage, leads
 from tests.simulation.sync.timing import Caller
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_node.server.drivers import CronControl
 
 pytestmark = pytest.mark.long
 
-LEASE_MS = 150
 ENDLESS_SCRIPT = "while true do end"
 
 
@@ -62,8 +61,31 @@ def test_a_replica_leaves_before_its_final_snapshot(simulate) -> None:
     assert max(writer.gaps_ms()) < 300
 
 
-def test_a_successor_serves_at_the_end_of_its_lease(simulate) -> None:
+def test_a_successor_has_no_lease_to_wait_for(simulate) -> None:
     stage = Stage(simulate(Deployment()))
+    stage.run(DOWN_AFTER_MS)
+    stage.read(stage.primary)
+    stage.isolate(stage.primary)
+    began_ms = stage.system.world.now_ms
+    stage.promote(stage.replica)
+    assert stage.system.world.now_ms - began_ms < 2 * REPLY_MS
+
+
+@pytest.mark.parametrize("shards", [0, 1])
+def test_a_handover_closes_no_client_for_an_unconfirmed_read(simulate, shards: int) -> None:
+    stage = Stage(simulate(Deployment(shards)))
+    stage.call(stage.primary, "SET", "b", "1")
+    stage.system.world.network.delay(stage.replica.address, 10)
+    readers = [Caller(stage, "GET", "b") for _ in range(7)]
+    hand_over(stage)
+    stage.run(DOWN_AFTER_MS)
+    assert leads(stage.replica)
+    assert stage.info(stage.primary)["sync_closed_clients"] == "0"
+    assert max(max(reader.gaps_ms()) for reader in readers) < DOWN_AFTER_MS / 2
+
+
+def test_a_successor_serves_at_the_end_of_its_lease(simulate) -> None:
+    stage = Stage(simulate(WITH_LEASES))
     stage.run(DOWN_AFTER_MS)
     stage.read(stage.primary)
     stage.isolate(stage.primary)
@@ -74,7 +96,7 @@ def test_a_successor_serves_at_the_end_of_its_lease(simulate) -> None:
 
 
 def test_a_primary_that_ends_gives_up_its_leases(simulate) -> None:
-    stage = Stage(simulate(Deployment()))
+    stage = Stage(simulate(WITH_LEASES))
     stage.run(DOWN_AFTER_MS)
     stage.read(stage.primary)
     began_ms = stage.system.world.now_ms
@@ -126,7 +148,7 @@ def test_a_member_that_crashes_again_and_again_seldom_delays_writes(simulate) ->
 @pytest.mark.release
 @pytest.mark.parametrize("has_write", [False, True])
 @pytest.mark.parametrize("shards", [0, 1])
-def test_a_busy_replica_grants_leases(simulate, shards: int, has_write: bool) -> None:
+def test_a_busy_replica_answers_questions(simulate, shards: int, has_write: bool) -> None:
     stage = Stage(simulate(Deployment(shards, settings={"busy-reply-threshold": 300})))
     stage.call(stage.primary, "SET", "other", "1")
     reader = Caller(stage, "GET", "other")
@@ -134,7 +156,7 @@ def test_a_busy_replica_grants_leases(simulate, shards: int, has_write: bool) ->
     stage.run(REPLY_MS)
     write = stage.append(stage.primary) if has_write else None
     stage.run(DOWN_AFTER_MS * 2 // 3)
-    assert max(reader.gaps_ms()) < REPLY_MS
+    assert max(reader.gaps_ms()) < 50 + REPLY_MS
     assert write is None or not write.succeeded
     assert stage.call(stage.replica, "SCRIPT", "KILL") == b"OK"
     stage.run(REPLY_MS)
@@ -155,7 +177,7 @@ def test_a_replica_that_stays_busy_is_removed(simulate) -> None:
 
 
 def test_a_busy_replica_keeps_the_last_writes_of_a_primary_that_ends(simulate) -> None:
-    stage = Stage(simulate(Deployment(settings={"busy-reply-threshold": 300})))
+    stage = Stage(simulate(Deployment(settings={"busy-reply-threshold": 300, **WITH_LEASES.settings})))
     # After the script, a burst can find the end of the connection before the next tick.
     drivers = stage.replica.server.drivers
     drivers.cron.duty.schedule(10.0)
@@ -208,24 +230,26 @@ def test_a_busy_replica_confirms_no_new_ledger(simulate) -> None:
     assert max(reader.gaps_ms()) > DOWN_AFTER_MS // 3
 
 
-def test_a_distant_member_grants_longer_leases(simulate) -> None:
-    stage = Stage(simulate(Deployment()))
+@pytest.mark.parametrize(("lease_ms", "wait_ms"), [(0, 140), (250, 0)])
+def test_leases_spare_readers_the_way_to_a_distant_member(simulate, lease_ms: int, wait_ms: int) -> None:
+    stage = Stage(simulate(Deployment(settings={"replica-lease-milliseconds": lease_ms})))
+    stage.call(stage.primary, "SET", "b", "1")
     stage.system.world.network.delay(stage.replica.address, 70)
-    Caller(stage, "GET", "b")
-    stage.run(DOWN_AFTER_MS)
-    stage.expect(stage.primary.server.held_replies.has_leases, "a lease", DOWN_AFTER_MS)
+    reader = Caller(stage, "GET", "b")
+    stage.run(2 * DOWN_AFTER_MS)
+    assert all(wait_ms <= gap_ms < wait_ms + REPLY_MS for gap_ms in reader.gaps_ms()[-6:-1])
 
 
 @pytest.mark.release
 @pytest.mark.parametrize("shards", [0, 1])
-def test_an_idle_primary_asks_for_a_lease_once_a_second(simulate, shards: int) -> None:
+def test_an_idle_primary_asks_once_a_second(simulate, shards: int) -> None:
     stage = Stage(simulate(Deployment(shards)))
     stage.run(REACTION_MS)
-    ends_ms = set()
+    questions = set()
     for _ in range(100):
         stage.run(50)
-        ends_ms.add(stage.replica.server.local_member.granted_until_ms)
-    assert 4 <= len(ends_ms) <= 6
+        questions.add(stage.primary.server.held_replies.acknowledgements.asked)
+    assert 4 <= len(questions) <= 6
     for request in [("DBSIZE",), ("GET", "b")] * 3:
         stage.run(1300)
         began_ms = stage.system.world.now_ms

@@ -60,7 +60,7 @@ def show_a_removal_that_the_replica_lacks(stage, case):
     record(Kind.REGISTER_WRITE, primary, ("HSET", "k", "f", "value"), "value")
     stage.call(primary, "PEXPIRE", "k", TTL_MS)
     stage.call(primary, "SET", "other", "kept")
-    stage.isolate(primary)
+    fail = stage.stall_replica_disk()
     # The read itself can be the first command that finds the key expired, or the memory full.
     stage.append(primary)
     history.append(Operation("remover", Kind.REGISTER_WRITE, "k", 0, None, world.now_ms))
@@ -72,7 +72,7 @@ def show_a_removal_that_the_replica_lacks(stage, case):
     record(Kind.REGISTER_READ, primary, case.read)
     if case.removal != ("FLUSHDB",):
         assert stage.call(primary, "GET", "other", limit_ms=REPLY_MS) == b"kept"
-    primary.kill()
+    fail()
     stage.promote(stage.replica)
     record(Kind.REGISTER_READ, stage.replica, case.read)
     assert history[-1].result == "value"

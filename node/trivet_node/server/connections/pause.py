@@ -18,7 +18,7 @@ from mypy_extensions import i64
 
 from trivet_node.clients.blocking import FOREVER, Wait
 from trivet_node.clients.client import MONITOR, PRIMARY, REPLICA, Client
-from trivet_node.clients.pause import DATA, EVERYTHING, NOTHING
+from trivet_node.clients.pause import DATA, EVERYTHING, NOTHING, WRITES
 from trivet_node.command import FINDS_KEYS, MAY_REPLICATE, READONLY, WRITE, Command
 from trivet_node.keyspace.expiry import may_have_expired
 from trivet_node.server.connections import first_replicas
@@ -43,6 +43,11 @@ def pause(server: Server, purpose: int, kind: int, until_ms: int) -> None:
     previous_kind = server.pauses.kind
     server.pauses.begin(purpose, kind, until_ms, server.monotonic_ms)
     _apply_change(server, previous_kind)
+
+
+def kind_for_handover(server: Server) -> int:
+    """A synchronous primary also pauses reads, because its successor would not confirm the last ones."""
+    return DATA if server.held_replies.is_on else WRITES
 
 
 def unpause(server: Server, purpose: int) -> None:

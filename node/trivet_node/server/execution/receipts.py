@@ -69,7 +69,7 @@ def resume_session(server: Server, client: Client, session_id: bytes, sent: i64,
     if not session_id.startswith(_shard_prefix(server)):
         raise CommandError(b"WRONGSHARD The session belongs to another shard")
     if server.cluster is not None and not server.cluster.state.healthy and not server.held_replies.is_on:
-        # Without a lease, this node may have a successor that has run the requests.
+        # With no members to ask, this node may have a successor that has run the requests.
         raise CommandError(errors.CLUSTER_DOWN)
     session = server.sessions.find(session_id)
     if session is None or session.user != client.user_name() or session.last > sent:

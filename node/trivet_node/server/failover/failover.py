@@ -17,8 +17,9 @@ With synchronous replication this node stays a primary until the record names th
 from typing import Final
 
 from trivet_node.clients.client import CLOSE_AFTER_REPLY
-from trivet_node.clients.pause import BY_FAILOVER, NO_END_MS, WRITES
+from trivet_node.clients.pause import BY_FAILOVER, NO_END_MS
 from trivet_node.replication.failover import IN_PROGRESS, NONE, WAITS_FOR_SYNC, Failover, is_synced
+from trivet_node.replication.member_messages import Farewell
 from trivet_node.replication.replicas import Replica
 from trivet_node.replication.role import Cause
 from trivet_node.server.connections import pause
@@ -29,12 +30,9 @@ from trivet_node.server.state import Server
 from trivet_node.server.synchronous import output_commit
 from trivet_node.server.synchronous.machine.in_sync_set import member_name
 from trivet_wire.host.steps import declare_step
-from trivet_wire.replies import encode_command
 
 # For so long after it has stepped down, this node refuses REPLICAOF. Redis refuses it until FAILOVER ABORT.
 _TARGET_PATIENCE_MS: Final = 5000
-# The word of REPLCONF LEASE that invites a member to take over.
-HANDS_OVER: Final = b"HANDS-OVER"
 
 _PAUSED: Final = declare_step("FAILOVER: the primary has paused writes")
 _INVITES: Final = declare_step("sync: the primary asks a member to take over")
@@ -47,7 +45,7 @@ def start(server: Server, failover: Failover) -> None:
     failover.state = WAITS_FOR_SYNC
     server.replication.failover = failover
     request_acknowledgements(server)
-    pause.pause(server, BY_FAILOVER, WRITES, NO_END_MS)
+    pause.pause(server, BY_FAILOVER, pause.kind_for_handover(server), NO_END_MS)
     server.reach(_PAUSED)
     check_progress(server)
 
@@ -95,7 +93,7 @@ def _invite_member(server: Server, failover: Failover) -> None:
             failover.state = IN_PROGRESS
             failover.host, failover.port, failover.member = replica.host(), replica.listening_port, replica.member
             output_commit.suspend(server, "")
-            replica.client.reply.raw(encode_command([b"REPLCONF", b"LEASE", b"-1", HANDS_OVER, b""]))
+            replica.client.reply.raw(Farewell.HANDS_OVER.encode())
             server.close_client(replica.client, CLOSE_AFTER_REPLY)
             server.reach(_INVITES)
             return

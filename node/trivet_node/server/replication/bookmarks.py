@@ -127,7 +127,7 @@ def _push_delays(server: Server) -> None:
     now_ms = int(server.stopwatch.clock.monotonic_ms())
     is_late = not held.is_drained() and held.waiting_ms() + now_ms - held.now_ms >= _DELAY_MS
     # Then a blocked client learns of the delay in advance. It could get an element just before it gives up.
-    is_member_silent = held.is_serving and not held.has_leases() and held.longest_silence_ms() >= _DELAY_MS
+    is_member_silent = held.is_serving and not held.may_read and held.longest_late_ms() >= _DELAY_MS
     if not is_late and not is_member_silent:
         return
     notice = encode_bookmark(DELAY, b"")

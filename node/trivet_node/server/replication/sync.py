@@ -19,6 +19,7 @@ from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.persistence.aux_fields import snapshot_aux_fields
 from trivet_node.persistence.back_lengths import is_short_by_version
 from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
+from trivet_node.replication.member_messages import Acknowledgement
 from trivet_node.replication.replicas import (
     ONLINE,
     RECEIVES_SNAPSHOT,
@@ -33,8 +34,7 @@ from trivet_node.server.replication.offsets import count_offsets
 from trivet_node.server.replication.sentinels import report_change
 from trivet_node.server.replication.wait import unblock_satisfied_waits
 from trivet_node.server.state import CHECK_GOOD_REPLICAS, Server
-from trivet_node.server.synchronous import output_commit
-from trivet_node.values.strings import parse_integer
+from trivet_node.server.synchronous import questions
 from trivet_wire.host.steps import declare_step
 from trivet_wire.units import MS_PER_S
 
@@ -127,47 +127,18 @@ def streamed_snapshot_sent(server: Server, replica: Replica) -> None:
         snapshot_sent(server, replica)
 
 
-def replica_acknowledged(server: Server, replica: Replica, offset: int) -> None:
-    """Note that a replica has applied the stream up to `offset`. Unblock the clients whose WAIT that completes."""
-    replica.acknowledge(offset, server.monotonic_ms)
+def replica_acknowledged(server: Server, replica: Replica, message: Acknowledgement) -> None:
+    """Note how far a replica has applied the stream. Unblock the clients whose WAIT that completes."""
+    replica.acknowledge(message.offset, server.monotonic_ms)
+    replica.synced = max(replica.synced, message.synced_offset)
     if replica.must_acknowledge_snapshot:
         replica.must_acknowledge_snapshot = False
         snapshot_sent(server, replica)
     if server.checks & CHECK_GOOD_REPLICAS != 0:
         server.changes.report()
     unblock_satisfied_waits(server)
-
-
-def read_acknowledgement_options(server: Server, replica: Replica, offset: int, options: list[bytes]) -> None:
-    """Handle the names and values after `REPLCONF ACK offset`. Like Redis, ignore unknown and invalid ones."""
-    member = failed_member = busy_member = saving_member = ""
-    asked_ms = -1
-    lease_ms = 0
-    for index in range(0, len(options) - 1, 2):
-        name = options[index].upper()
-        if name == b"MEMBER":
-            member = options[index + 1].decode(errors="replace")
-        elif name == b"FAILED":
-            failed_member = options[index + 1].decode(errors="replace")
-        elif name == b"BUSY":
-            busy_member = options[index + 1].decode(errors="replace")
-        elif name == b"SAVING":
-            saving_member = options[index + 1].decode(errors="replace")
-        elif name == b"FACK":
-            replica.synced = max(replica.synced, parse_integer(options[index + 1]) or 0)
-            unblock_satisfied_waits(server)
-        elif name == b"ASKED":
-            asked_ms = parse_integer(options[index + 1]) or 0
-        elif name == b"LEASE":
-            lease_ms = parse_integer(options[index + 1]) or 0
-    if member:
-        output_commit.member_acknowledged(server, replica, member, offset, (asked_ms, lease_ms))
-    elif failed_member:
-        output_commit.member_failed(server, replica, failed_member, (asked_ms, lease_ms))
-    elif busy_member and busy_member == replica.member:
-        server.held_replies.acknowledgements.receive_lease(replica, asked_ms, lease_ms)
-    elif saving_member and saving_member == replica.member:
-        server.held_replies.acknowledgements.receive_sign_of_life(replica, asked_ms)
+    if message.member:
+        questions.receive_acknowledgement(server, replica, message)
 
 
 def start_snapshot_if_needed(server: Server) -> None:

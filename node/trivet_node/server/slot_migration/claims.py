@@ -6,28 +6,20 @@ from trivet_node.cluster.claims.ownership import give_up
 from trivet_node.cluster.slots import slots_in
 from trivet_node.cluster.state import ClusterState
 from trivet_node.server.slot_migration import imports
+from trivet_node.server.slot_migration import slot_ledger as ledger_driver
 from trivet_node.server.state import CHECK_LOADING, Server
 
 
 def tick(server: Server, state: ClusterState) -> bool:
     """Return whether the cluster's state has changed, or has messages to send."""
-    if _needs_leases(server, state):
-        server.held_replies.want_leases()
-    has_leases = server.held_replies.has_leases()
-    has_changed = has_leases and _answer_claims(server, state)
+    is_confirmed = ledger_driver.is_confirmed(server, state)
+    has_changed = is_confirmed and _answer_claims(server, state)
     has_changed = _ask_for_agreements(server, state) or has_changed
     is_busy = server.checks & CHECK_LOADING != 0 or bool(server.deferred_effects)
-    if is_busy or not abandoned_slots.may_claim(state) or (state.table.ledger and not has_leases):
+    if is_busy or not abandoned_slots.may_claim(state) or (state.table.ledger and not is_confirmed):
         abandoned_slots.has_asked_all(state, 0)
         return has_changed
     return _take_abandoned(server, state) or has_changed
-
-
-def _needs_leases(server: Server, state: ClusterState) -> bool:
-    """Return whether slots move or are contested. Only a primary that has its leases decides about them."""
-    table = state.table
-    is_moving = bool(server.slot_exports or server.slot_imports or table.migrating or table.importing)
-    return is_moving or table.spared != 0 or table.claimed_by_target != 0 or slot_ledger.is_contested(state)
 
 
 def _ask_for_agreements(server: Server, state: ClusterState) -> bool:

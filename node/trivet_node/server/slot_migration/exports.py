@@ -121,8 +121,8 @@ def handle_reply(server: Server, export: Export, reply: bytes) -> bool:
     if has_moved and machine is not None:
         server.reach(_CLAIM_REPORTED)
         slot_migration.accept_target(machine.state, export.migration, export.epoch)
-    is_back = export.is_inquiry and export.state == FAILED and server.held_replies.has_leases()
-    if is_back and machine is not None:
+    is_back = export.is_inquiry and export.state == FAILED
+    if is_back and machine is not None and slot_ledger.is_confirmed(server, machine.state):
         slot_migration.take_back(machine.state, 0)
     _apply_changes(server)
     return has_moved or is_back

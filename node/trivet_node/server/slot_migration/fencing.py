@@ -94,7 +94,7 @@ def tick(server: Server, state: ClusterState) -> None:
 
 def _is_primary_for_certain(server: Server, state: ClusterState) -> bool:
     """A replaced primary would discard keys that its successor has moved."""
-    if state.table.ledger and not server.held_replies.has_leases():
+    if state.table.ledger and not server.held_replies.is_serving:
         return False
     return state.myself.is_primary() and not state.must_hold_writes() and server.checks & CHECK_LOADING == 0
 
@@ -102,6 +102,8 @@ def _is_primary_for_certain(server: Server, state: ClusterState) -> bool:
 def next_request(server: Server, state: ClusterState, sent: Discard) -> bytes:
     """Return the request to discard keys, encoded; empty if it was sent, or must wait."""
     if sent.number != 0 or not _is_primary_for_certain(server, state):
+        return b""
+    if state.table.ledger and not server.held_replies.is_confirmed("discard", (sent, state.key_moves.number)):
         return b""
     slots = {slot for slot, target in state.table.migrating.items() if target.id == sent.named_id}
     doubted = [entries for slot, entries in state.key_moves.doubted.items() if slot in slots]

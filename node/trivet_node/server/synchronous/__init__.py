@@ -12,7 +12,7 @@ docs/specification/synchronous.md has the whole protocol, and docs/specification
     has a start lost writes?         identity.py                      state_file.py
     whose data may a member copy?    machine.py, handshake.py         handshake.py
     when may output leave?           held_replies.py                  output_commit.py
-    what have the members stored?    acknowledgements.py              output_commit.py, leases.py
+    what have the members answered?  acknowledgements.py              questions.py
 
 The last two run in every burst, and are compiled. Code outside machine/ reads the state there, but never assigns to it.
 timing.py says when the machine needs a step, shard_claim.py gives a new primary the slots of its shard, and info.py has

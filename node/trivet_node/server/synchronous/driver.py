@@ -1,9 +1,10 @@
 """Gives events to the machine of synchronous replication, and carries out its effects in the running node.
 
 start()            the data is loaded
-advance()          time has passed, or a setting or the role has changed
+advance()          a setting or the role has changed
 receive_report()   a sentinel has reported
-report_watermark() time has passed, or the node ends
+tick()             time has passed
+report_watermark() the node ends
 promote()          a command wants this replica to be the primary
 
 Each effect is complete before the next one begins: machine/machine.py explains their order. While the node loads data
@@ -18,6 +19,7 @@ from trivet_node.cluster import slot_ledger, timeline
 from trivet_node.cluster.state import SAVE_DURABLY
 from trivet_node.command import CommandError
 from trivet_node.config.in_sync import sync_conflict
+from trivet_node.replication.member_messages import Farewell
 from trivet_node.replication.primary_link import HANDSHAKE
 from trivet_node.replication.role import Cause
 from trivet_node.server import cluster
@@ -27,7 +29,7 @@ from trivet_node.server.failover import failover, recovery, roles
 from trivet_node.server.persistence import full_disk
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
-from trivet_node.server.synchronous import facts, leases, output_commit, state_file, timing
+from trivet_node.server.synchronous import facts, output_commit, questions, state_file, timing
 from trivet_node.server.synchronous.machine import effects
 from trivet_node.server.synchronous.machine.effects import Action, Effect
 from trivet_node.server.synchronous.machine.in_sync_set import State, member_name
@@ -84,12 +86,37 @@ def receive_report(server: Server, client: Client, report: Report) -> None:
     advance(server)
 
 
+def tick(server: Server) -> None:
+    if timing.is_step_due(server):
+        advance(server)
+    if server.held_replies.is_on:
+        questions.schedule_heartbeat(server)
+        if server.monotonic_ms >= server.synchronous.watermark_due_ms:
+            report_watermark(server)
+    elif server.local_member.name:
+        _watch_primary(server)
+
+
 def report_watermark(server: Server) -> None:
-    """Tell the sentinels how far the shard has come, if that has changed. Only ticks and the shutdown call this."""
+    """Tell the sentinels how far the shard has come, if that has changed."""
     history = server.replication.history
     if timing.is_watermark_due(server) and (offset := server.held_replies.stored_write_end(history.last_write)) >= 0:
-        server.synchronous.note_stored(offset, history.lineage(history.offset))
+        server.synchronous.note_stored(offset, history.lineage(history.offset), server.monotonic_ms)
         _push_requests(server)
+
+
+def _watch_primary(server: Server) -> None:
+    """Alert the voters if a heartbeat is overdue. They ask an idle primary too seldom to notice its silence soon."""
+    link, member, voting = server.role.link, server.local_member, server.synchronous.voting
+    if link is None or link.client is None:
+        return
+    if server.monotonic_ms >= member.alert_due_ms(link.contact_ms()):
+        member.note_alert(server.monotonic_ms)
+        if voting.derives_limits():
+            voting.alert()
+            _push_requests(server)
+    if member.is_primary_in_use():
+        server.drivers.cron.tick_by(member.alert_due_ms(link.contact_ms()))
 
 
 def read_configuration(server: Server) -> None:
@@ -109,28 +136,22 @@ def promote(server: Server, accepts_loss: bool = False) -> bool:
     if not accepts_loss:
         require_member(server)
     if server.role.is_replica and (reason := full_disk.disk_error(server)):
-        # This node could not lead, and without its leases the primary could not even serve reads.
+        # This node could not lead, and without its answers the primary could not even serve reads.
         raise CommandError(f"MISCONF This node cannot write its files: {reason}".encode())
     server.synchronous.in_sync.request_promotion(accepts_loss)
     advance(server)
     return True
 
 
-def accept_invitation(server: Server) -> None:
-    """Take over from the primary at the other end of the link, which has stopped serving for that."""
+def receive_farewell(server: Server, farewell: Farewell) -> None:
+    """Handle the last message of the primary at the other end of the link, which has stopped serving."""
     in_sync = server.synchronous.in_sync
-    if in_sync.may_acknowledge():
-        # That primary has given up its leases. If this node waited for their end after its vote, the former primary
-        # would already send its clients away, and no node would take their writes.
+    if in_sync.has_source():
+        # If this node waited for their end after its vote, the former primary would already send its clients away,
+        # and no node would take their writes.
         server.local_member.forget_leases()
-        in_sync.request_promotion()
-        advance(server)
-
-
-def forget_leases(server: Server) -> None:
-    """Do not wait for the end of the granted leases: the primary at the other end of the link has given them up."""
-    if server.synchronous.in_sync.has_source():
-        server.local_member.forget_leases()
+        if farewell is Farewell.HANDS_OVER and in_sync.may_acknowledge():
+            in_sync.request_promotion()
         advance(server)
 
 
@@ -356,7 +377,7 @@ _ACTIONS: Final[dict[Action, Callable[[Server], None]]] = {
     Action.FENCE: lambda server: server.local_member.fence(),
     Action.SAVE_STATE: state_file.save,
     Action.CLOSE_HELD: output_commit.close_held,
-    Action.GIVE_UP_LEASES: leases.give_up,
+    Action.GIVE_UP_LEASES: questions.give_up,
     Action.REPEAT_HANDSHAKES: _repeat_handshakes,
     Action.ABORT_HANDOVER: _abort_handover,
     Action.SWITCH_OFF: output_commit.switch_off,

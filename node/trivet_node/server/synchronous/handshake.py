@@ -12,6 +12,7 @@ from trivet_node.replication.handshake import (
     HandshakeError,
     ReplicaIdentity,
 )
+from trivet_node.replication.member_messages import Farewell
 from trivet_node.replication.replicas import Replica
 from trivet_node.server.failover import failover, recovery
 from trivet_node.server.state import Server
@@ -112,7 +113,7 @@ def check_answer(server: Server, line: bytes, known: Record | None) -> None:
             raise HandshakeError("This replica cannot synchronize without its state file")
         server.reach(_SOURCE_CHOSEN)
         if message.hands_over:
-            driver.accept_invitation(server)
+            driver.receive_farewell(server, Farewell.HANDS_OVER)
     driver.advance(server)
     if refusal:
         raise HandshakeError(refusal)

@@ -1,17 +1,10 @@
-"""Holds output, acknowledges and grants leases in the running node. machine/held_replies.py has the rules.
+"""Holds output in the running node. machine/held_replies.py has the rules.
 
-    serve() suspend()             whom this primary waits for, or that it does not serve
-    step_down() switch_off()      the node becomes a replica; the mode ends
-    end_burst()                   acknowledge, ask for leases, release output
-    sort_output() let_pass()      which output of a client waits
-    note_read()                   a read of keys without unconfirmed writes waits only for the leases
-
-A replica has three answers to the stream and to the requests of leases.py. Servers that do not know them read them as
-plain acknowledgements.
-
-    REPLCONF ACK offset MEMBER name [ASKED time LEASE ms]     the replica has stored the offset; it grants a lease
-    REPLCONF ACK offset FAILED name ASKED time LEASE ms       the replica cannot write its file, but grants a lease
-    REPLCONF ACK offset SAVING name ASKED time                the replica grants no lease until it has saved the ledger
+serve() suspend()             whom this primary waits for, or that it does not serve
+step_down() switch_off()      the node becomes a replica; the mode ends
+end_burst()                   acknowledge, release output, ask the members
+sort_output() let_pass()      which output of a client waits
+note_read()                   a read of keys without unconfirmed writes waits for no disk
 """
 
 from typing import Final
@@ -32,16 +25,13 @@ from trivet_node.clients.client import (
 from trivet_node.command import Command
 from trivet_node.persistence.aof import ON
 from trivet_node.replication.failover import WAITS_FOR_SYNC
-from trivet_node.replication.primary_link import PrimaryLinkState
-from trivet_node.replication.replicas import ONLINE, Replica
 from trivet_node.server.connections import pause
 from trivet_node.server.persistence import aof
-from trivet_node.server.propagation import feed_stream
 from trivet_node.server.replication import bookmarks
 from trivet_node.server.replication.offsets import count_offsets
 from trivet_node.server.slot_migration import slot_ledger
 from trivet_node.server.state import Server
-from trivet_node.server.synchronous import leases
+from trivet_node.server.synchronous import questions
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.replies import RESP2
 
@@ -114,7 +104,7 @@ def switch_off(server: Server) -> None:
 
 
 def acknowledge_as(server: Server, member: str) -> None:
-    """Acknowledge each burst to this node's primary as `member`, and grant leases."""
+    """Acknowledge each burst to this node's primary as `member`, and answer its questions."""
     link = server.replication.primary_link
     if link is not None and member != server.local_member.name:
         link.stored_offset = -1
@@ -152,7 +142,7 @@ def end_burst(server: Server) -> None:
     """Do what must come between commands and their output."""
     held = server.held_replies
     if server.local_member.name and server.role.link is not None:
-        _acknowledge(server, server.role.link)
+        questions.acknowledge(server, server.role.link)
     if held.is_active:
         _advance(server)
     if not held.is_on:
@@ -160,8 +150,8 @@ def end_burst(server: Server) -> None:
     held.note_lookups(server.keyspace.hits + server.keyspace.misses)
     if len(server.blocking) != 0:
         # A blocked client must soon learn that a member is silent (rule B7).
-        held.want_leases()
-    leases.request_if_due(server)
+        held.note_use()
+    questions.ask_if_due(server)
     if held.has_timed_out() and not slot_ledger.is_slow(server):
         _give_up(server)
     elif held.is_stalled and held.makes_progress():
@@ -180,52 +170,14 @@ def sort_output(server: Server, client: Client) -> None:
     if size == 0 and not is_unsafe:
         return
     must_wait = client.held_chunks != 0 or (is_unsafe and not _is_exempt(client))
-    if must_wait and held.is_on and not held.has_leases():
-        held.want_leases()
-        leases.request_if_due(server)
     client.flags |= GATED
     for chunk in reply.take_parts() if reply.is_large() else [reply.take()]:
         if must_wait:
             held.hold(client, chunk, is_settled)
         elif len(chunk) != 0:
             client.released.append(chunk)
-
-
-def member_acknowledged(server: Server, replica: Replica, member: str, offset: int, lease: tuple[int, int]) -> None:
-    """Handle the acknowledgement of a member. `lease` is the time of the request, or -1, and the duration."""
-    replication = server.replication
-    held = server.held_replies
-    if replica.member != member:
-        held.acknowledgements.forget_link(replica, server.monotonic_ms)
-        replica.member = member
-    is_following = replica.state == ONLINE and offset <= replication.history.offset
-    if held.is_on and is_following and server.role.is_primary:
-        if member not in held.acknowledgements.progress:
-            server.tick_soon()
-        held.acknowledgements.receive(replica, offset, lease[0], lease[1], server.monotonic_ms)
-
-
-def member_failed(server: Server, replica: Replica, member: str, lease: tuple[int, int]) -> None:
-    """Handle a member that cannot write. Unless this node has stopped writes too, it stays silent, and gets removed."""
-    held, unsaved = server.held_replies, server.aof.unsaved
-    progress = held.acknowledgements.progress.get(member)
-    if progress is not None and progress.replica is replica and member in held.acknowledgements.awaited:
-        unsaved.has_member_failed = True
-        if unsaved.are_hidden:
-            member_acknowledged(server, replica, member, progress.offset, lease)
-
-
-def lease_requested(server: Server, client: Client, asked_ms: int, request: list[bytes]) -> None:
-    """Handle REPLCONF LEASE, and remove it from the stream."""
-    link = server.replication.primary_link
-    if link is None or link.client is not client:
-        return
-    if link.unforwarded_bytes() != 0:
-        feed_stream(server, link.take_applied(), link.has_write)
-    link.set_applied(client.parser.consumed())
-    link.take_applied()
-    link.lease_request = request if asked_ms >= 0 else None
-    slot_ledger.save(server, leases.ledger_of(request))
+    if must_wait and held.is_on:
+        questions.ask_if_due(server)
 
 
 def _is_exempt(client: Client) -> bool:
@@ -285,34 +237,3 @@ def _give_up(server: Server) -> None:
         )
         held.set_stalled(True)
     close_held(server)
-
-
-def _grantable_request(server: Server, link: PrimaryLinkState) -> list[bytes] | None:
-    """Return the open lease request if its ledger is saved, because a lease confirms that. Report a slow save."""
-    request = link.lease_request
-    if request is None or slot_ledger.save(server, leases.ledger_of(request)):
-        return request
-    if link.client is not None and slot_ledger.is_slow(server):
-        # The primary asks again.
-        link.lease_request = None
-        link.client.reply.raw(leases.acknowledgement(server, link, b"SAVING", [b"ASKED", request[2]]))
-        server.mark_pending(link.client)
-    return None
-
-
-def _acknowledge(server: Server, link: PrimaryLinkState) -> None:
-    """Tell the primary how far the file has come. The answer to a lease request does not wait for the disk."""
-    client, lease_request = link.client, _grantable_request(server, link)
-    offset = server.aof.stored_offset(server.replication.history.offset)
-    if client is None or offset < 0 or server.replication.divergence:
-        return
-    has_failed = server.aof.write_error() != ""
-    if lease_request is None and (has_failed or offset <= link.stored_offset):
-        return
-    link.stored_offset = max(link.stored_offset, offset)
-    words: list[bytes] = []
-    if lease_request is not None:
-        words = leases.grant(server, lease_request)
-        link.lease_request = None
-    client.reply.raw(leases.acknowledgement(server, link, b"FAILED" if has_failed else b"MEMBER", words))
-    server.mark_pending(client)

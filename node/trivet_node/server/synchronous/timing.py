@@ -5,12 +5,17 @@ after Server.changes has had a report, which happens at least once a second. An 
 wait gets a tick of its own, by Server.tick_soon() or SyncMachine.due_ms().
 """
 
+from typing import Final
+
 from trivet_node.server.state import Server
+
+# While clients read, an answer is nearly always under way.
+_LATE_MS: Final = 10
 
 
 def is_step_due(server: Server) -> bool:
     """Return whether a tick must call driver.advance()."""
-    return server.synchronous.settled_at != server.changes.count or server.held_replies.longest_silence_ms() > 0
+    return server.synchronous.settled_at != server.changes.count or server.held_replies.longest_late_ms() >= _LATE_MS
 
 
 def is_watermark_due(server: Server) -> bool:
@@ -29,4 +34,4 @@ def needs_ticks(server: Server) -> bool:
     if not held.is_on and server.config.replication_mode != "sync":
         return False
     is_due = is_step_due(server) or is_watermark_due(server)
-    return is_due or held.acknowledgements.are_leases_wanted(held.now_ms) or server.shutdown.is_waiting()
+    return is_due or held.acknowledgements.is_in_use(held.now_ms) or server.shutdown.is_waiting()

@@ -167,8 +167,8 @@ def test_a_primary_that_becomes_a_replica_closes_its_sessions(node):
 @pytest.mark.parametrize(("options", "replies"), [("", 2), ("ORDERED", 0)])
 def test_with_ordered_no_request_overtakes_a_refused_one(node, options, replies):
     connection, _ = opened(node, options)
-    output_commit.suspend(node.server, "No lease")
-    assert connection.run_all("INCR a\r\nINCR b") == ["MASTERDOWN No lease"] * replies
+    output_commit.suspend(node.server, "No members")
+    assert connection.run_all("INCR a\r\nINCR b") == ["MASTERDOWN No members"] * replies
     assert connection.client.is_closing() == (replies == 0)
 
 

@@ -37,7 +37,7 @@ class NodeFacts:
 class Action(Enum):
     """The effects without arguments."""
 
-    # Acknowledge nothing more, and grant no more leases.
+    # Acknowledge nothing more, and answer no more questions.
     FENCE = auto()
     # Begin to write the state file if it has changed, or report saved().
     SAVE_STATE = auto()
@@ -86,7 +86,7 @@ class TakeRole:
 
 @attrs.frozen
 class Acknowledge:
-    """Acknowledge each burst to the primary under this name, and grant leases."""
+    """Acknowledge each burst to the primary under this name, and answer its questions."""
 
     name: str
 

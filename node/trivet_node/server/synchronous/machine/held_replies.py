@@ -1,12 +1,12 @@
 """Output commit: a node holds its output until no crash and no failover can contradict it.
 
-Output has the position and the time of the burst that made it. A position is a write to this node's append-only file,
-and an offset of the replication stream. Without synchronous replication there are no members, and only the file counts.
+Output has the position of the burst that made it. A position is a write to this node's append-only file, and an offset
+of the replication stream. Without synchronous replication there are no members, and only the file counts.
 
     stored      Output leaves when this node has stored that write, and all members have stored that offset.
-    read        A read of keys whose writes are all stored in this way needs only the leases: see recent_writes.py.
-    lease       Output leaves when all members have granted a lease that ends after that time. So no other primary had
-                served when the output was made.
+    read        A read of keys whose writes are all stored in this way needs no position: see recent_writes.py.
+    confirmed   Output leaves when all members have answered a question that was asked after it was made, or have
+                acknowledged a later write. So no other primary had served at that time: see acknowledgements.py.
     order       The output of one client leaves in order. A command without a reply counts as output of no bytes.
     suspended   Output that is made while the node does not serve leaves only if it serves again.
     unknown     Output that cannot leave is never replaced by an error. The caller closes its client.
@@ -60,6 +60,9 @@ class _Batch:
         self.write: i64 = write
         self.offset: int = offset
         self.made_ms: int = made_ms
+        # The first question and the first offset that the members get after this output was made.
+        self.question: int = 0
+        self.later_offset: int = 0
         # Since when this node's own files have the write; -1 before. Only a wait after that is due to a member.
         self.stored_ms: int = -1
         self.absent_ms: int = absent_ms
@@ -93,10 +96,12 @@ class HeldReplies:
         self.waited_ms: int = 0
         self.waits: int = 0
         self.closed_clients: int = 0
-        # Reads that wait only for leases have their own queue, so that they do not wait behind writes.
+        # Reads that wait for no disk have their own queue, so that they do not wait behind writes.
         self._batches: deque[_Batch] = deque()
         self._reads: deque[_Batch] = deque()
+        # The batches of the current burst.
         self._newest: _Batch | None = None
+        self._newest_reads: _Batch | None = None
         # Messages that commands have published since the last advance(), and those that may be sent.
         self._publications: list[Publication] = []
         self.released_publications: list[Publication] = []
@@ -107,6 +112,12 @@ class HeldReplies:
         self._offset: int = 0
         self._stored_write: i64 = -1
         self._shown_offset: int = 0
+        # What confirms new output: see _Batch.
+        self._question: int = 0
+        self._later_offset: int = 0
+        self._sent_offset: int = 0
+        # For each topic of is_confirmed(): the facts, and the first question after them.
+        self._decisions: dict[str, tuple[object, int]] = {}
         # The position for which stored_write_end() waits.
         self._mark: tuple[int, int] = (_LATER_WRITE, -1)
         # The clients from which the shell reads nothing, because too much is held.
@@ -124,7 +135,8 @@ class HeldReplies:
         self.is_on = self.must_hold = True
         self.may_read = False
         self.now_ms = now_ms
-        self._offset = self._shown_offset = offset
+        self._offset = self._shown_offset = self._sent_offset = offset
+        self._question, self._later_offset = self.acknowledgements.asked + 1, offset + 1
         self._changes.report()
         self._follow_settings()
 
@@ -133,31 +145,39 @@ class HeldReplies:
         if not self.is_serving:
             self.is_serving = True
             self._mark = (_LATER_WRITE, -1)
-            self.acknowledgements.end_leases()
+            self.acknowledgements.begin_anew()
             # The members may lack what this node had before it began to serve.
             self.recent.note(None)
             self._changes.report()
         self.acknowledgements.wait_for(awaited, now_ms)
         self._timeout_ms = timeout_ms
 
-    def has_leases(self) -> bool:
-        """Return whether no member could have replaced this primary at the last advance()."""
-        return self.is_serving and self.now_ms < self.acknowledgements.lease_end_ms()
+    def is_confirmed(self, topic: str, facts: object) -> bool:
+        """Return whether this node was still the primary after it had learned `facts`. Call again for the answer.
 
-    def want_leases(self) -> None:
-        self.acknowledgements.want_leases(self.now_ms)
+        This is for decisions that are no output to a client. New facts of a topic replace the earlier ones.
+        """
+        acknowledgements = self.acknowledgements
+        if topic not in self._decisions or self._decisions[topic][0] != facts:
+            self._decisions[topic] = (facts, acknowledgements.asked + 1)
+        question = self._decisions[topic][1]
+        acknowledgements.want_answers(question)
+        return self.is_serving and acknowledgements.have_answered(question)
+
+    def note_use(self) -> None:
+        self.acknowledgements.note_use(self.now_ms)
 
     def note_lookups(self, lookups: i64) -> None:
-        """Take the number of keys that commands have looked up. While it grows, the leases must not run out."""
+        """Take the number of keys that commands have looked up. While it grows, clients use the shard."""
         if lookups != self._lookups:
             self._lookups = lookups
-            self.want_leases()
+            self.note_use()
 
     def suspend(self, reason: str) -> None:
         self.is_serving = self.may_read = False
         self.must_hold = True
         self.reason = reason
-        self._newest = None
+        self._newest = self._newest_reads = None
         self._changes.report()
 
     def switch_off(self) -> None:
@@ -182,9 +202,9 @@ class HeldReplies:
             self.held_bytes += sum([each.size_bytes() for each in self._publications])
             self._publications = []
         if not self.is_drained():
-            self.want_leases()
-        stored = self.acknowledgements.stored_offset(offset) if self.is_on else _ANY_OFFSET
-        lease_end_ms = self.acknowledgements.lease_end_ms()
+            self.note_use()
+        acknowledgements = self.acknowledgements
+        stored = acknowledgements.stored_offset(offset) if self.is_on else _ANY_OFFSET
         is_suspended = self.is_on and not self.is_serving
         if self.is_on:
             self._shown_offset = max(self._shown_offset, stored)
@@ -193,12 +213,15 @@ class HeldReplies:
             while queue:
                 batch = queue[0]
                 is_stored = batch.write <= stored_write and batch.offset <= stored
-                if not is_stored or batch.made_ms >= lease_end_ms or (is_suspended and not batch.was_serving):
+                if not is_stored or (is_suspended and not batch.was_serving):
+                    break
+                if not acknowledgements.confirm(batch.question, batch.later_offset, batch.made_ms):
                     break
                 if 0 <= batch.stored_ms <= now_ms - _LONG_WAIT_MS:
                     self._blame_latest_member()
-                self._release(queue.popleft(), clients)
-        self.may_read = stored_write >= 0 and not is_suspended and now_ms < lease_end_ms
+                self._release(queue.popleft(), queue is self._reads, clients)
+        has_leases = acknowledgements.confirm(self._question, _ANY_OFFSET, now_ms)
+        self.may_read = stored_write >= 0 and not is_suspended and has_leases
         self.must_hold = not self.may_read or self._write > stored_write or self._offset > stored
         if self.recent.has_unconfirmed and not is_suspended:
             if not is_unfinished:
@@ -208,14 +231,18 @@ class HeldReplies:
         return clients
 
     def show_only_stored(self) -> None:
-        """Call this after advance(), if no output shows a write that is not stored. Then it needs only the leases."""
+        """Call this after advance(), if no output shows a write that is not stored. Then it needs no position."""
         self._write, self._offset = 0, -1
         self.must_hold = not self.may_read
 
     def hold(self, client: Client, chunk: bytes, shows_only_stored: bool = False) -> None:
         """Hold output that was made before the last advance()."""
         assert self.is_active
-        batch = self._open_read_batch() if shows_only_stored and client.held_chunks == 0 else self._open_batch()
+        if shows_only_stored and client.held_chunks == client.held_reads:
+            batch = self._open_read_batch()
+            client.held_reads += 1
+        else:
+            batch = self._open_batch()
         batch.clients.append(client)
         batch.chunks.append(chunk)
         client.flags |= GATED
@@ -243,24 +270,21 @@ class HeldReplies:
         clients = self.held_clients()
         self._batches.clear()
         self._reads.clear()
-        self._newest = None
+        self._newest = self._newest_reads = None
         self.held_bytes = 0
         return clients
 
-    def silence_ms(self, member: str) -> int:
+    def longest_late_ms(self) -> int:
         """Return for how long a member has owed an answer. Times in which this node did not run do not count."""
-        return self.acknowledgements.progress[member].silence_ms(self.now_ms)
-
-    def longest_silence_ms(self) -> int:
         longest_ms = 0
         for progress in self.acknowledgements.progress.values():
-            longest_ms = max(longest_ms, progress.silence_ms(self.now_ms))
+            longest_ms = max(longest_ms, progress.late_ms(self.now_ms))
         return longest_ms
 
     def has_all_acknowledged(self, member: str) -> bool:
-        """Return whether a replica has granted a lease, and has stored every write that a client may have seen."""
-        progress = self.acknowledgements.progress[member]
-        return progress.lease_end_ms >= 0 and progress.offset >= self._shown_offset
+        """Return whether a replica answers questions, and has stored every write that a client may have seen."""
+        acknowledgements = self.acknowledgements
+        return acknowledgements.has_ledger(member) and acknowledgements.progress[member].offset >= self._shown_offset
 
     def stored_write_end(self, last_write: int) -> int:
         """Take the offset at which the latest write ends. Return it if this node and all members have stored it.
@@ -288,7 +312,8 @@ class HeldReplies:
 
     def makes_progress(self) -> bool:
         """Return whether this node serves, can store writes, and hears from its members."""
-        is_late = any(self.silence_ms(member) > self._timeout_ms // 2 for member in self.acknowledgements.awaited)
+        progress, awaited = self.acknowledgements.progress, self.acknowledgements.awaited
+        is_late = any(progress[member].late_ms(self.now_ms) > self._timeout_ms // 2 for member in awaited)
         return self.is_serving and self._stored_write >= 0 and not is_late
 
     def held_clients(self) -> list[Client]:
@@ -314,6 +339,7 @@ class HeldReplies:
     def check_invariants(self) -> None:
         batches = [*self._reads, *self._batches]
         assert self.is_active or not (batches or self.is_on or self.must_hold), "nothing is held without a reason"
+        assert self.is_on or not self.is_serving, "only a synchronous primary serves"
         assert self.is_serving or self.must_hold or not self.is_on, "suspended: new output waits"
         size = 0
         for batch in batches:
@@ -333,23 +359,31 @@ class HeldReplies:
             for batch in self._batches:
                 batch.write = min(batch.write, write)
         self._write, self._offset = (_LATER_WRITE, offset + 1) if is_unfinished else (write, offset)
-        self._newest = None
+        # The stream leaves only after advance(), so the members have nothing of this burst yet.
+        self._question, self._later_offset = self.acknowledgements.asked + 1, self._sent_offset + 1
+        self._sent_offset = offset
+        self._newest = self._newest_reads = None
 
     def _open_batch(self) -> _Batch:
-        batch = self._newest
-        if batch is None:
-            batch = _Batch(self._write, self._offset, self.now_ms, self._absent_ms, self.is_serving or not self.is_on)
-            self._newest = batch
-            self._batches.append(batch)
-            if batch.write <= self._stored_write:
-                batch.stored_ms = self.now_ms
-        return batch
+        if self._newest is None:
+            self._newest = self._add_batch(self._batches, self._write, self._offset)
+        return self._newest
 
     def _open_read_batch(self) -> _Batch:
-        was_serving = self.is_serving or not self.is_on
-        if not self._reads or self._reads[-1].made_ms != self.now_ms or self._reads[-1].was_serving != was_serving:
-            self._reads.append(_Batch(0, -1, self.now_ms, self._absent_ms, was_serving))
-        return self._reads[-1]
+        if self._newest_reads is None:
+            self._newest_reads = self._add_batch(self._reads, 0, -1)
+        return self._newest_reads
+
+    def _add_batch(self, queue: deque[_Batch], write: i64, offset: int) -> _Batch:
+        batch = _Batch(write, offset, self.now_ms, self._absent_ms, self.is_serving or not self.is_on)
+        batch.question, batch.later_offset = self._question, self._later_offset
+        if write <= self._stored_write:
+            batch.stored_ms = self.now_ms
+        if offset < batch.later_offset and not self.may_read:
+            self.acknowledgements.want_answers(batch.question)
+        self.note_use()
+        queue.append(batch)
+        return batch
 
     def _note_stored(self) -> None:
         for batch in reversed(self._batches):
@@ -370,13 +404,15 @@ class HeldReplies:
         if member is not None:
             member.count_delay(self.waiting_ms(), self.now_ms)
 
-    def _release(self, batch: _Batch, clients: list[Client]) -> None:
+    def _release(self, batch: _Batch, has_reads: bool, clients: list[Client]) -> None:
         self.waited_ms += self.now_ms - batch.made_ms
         self.waits += 1
         for index, client in enumerate(batch.clients):
             chunk = batch.chunks[index]
             self.held_bytes -= len(chunk) + _REPLY_OVERHEAD_BYTES
             client.held_chunks -= 1
+            if has_reads:
+                client.held_reads -= 1
             client.unsent_bytes -= len(chunk)
             if len(chunk) != 0:
                 client.released.append(chunk)

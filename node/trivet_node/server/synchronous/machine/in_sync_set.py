@@ -27,13 +27,14 @@ from trivet_wire.record.messages import Member, Record, version_of
 _RECONNECT_MS: Final = 500
 # It is removed sooner if a reply has waited this long. An idle shard whose nodes all stop keeps its members.
 _REPLY_WAIT_MS: Final = 20
-# The longest silence of a replica that may become a member.
+# For how long a replica may be late, and still become a member.
 _KEEP_UP_MS: Final = 500
 # Each crash of a member delays the replies. So the primary begins to wait for one address only once in this time.
 _REJOIN_MS: Final = 2000
 # The target of a handover is silent because the primary has closed its connection, so down-after does not apply. It
 # has this time to win its vote, and then its removal aborts the handover. Sentinels wait for five seconds.
 _HANDOVER_MS: Final = 3000
+NO_LIMIT_MS: Final = 1 << 40
 
 
 class State(Enum):
@@ -54,10 +55,13 @@ class Peer:
     """A replica that has acknowledged to this primary, or that it waits for."""
 
     member: Member
-    silence_ms: int = 0
+    # See acknowledgements.py. The limit follows from how long its answers usually take.
+    late_ms: int = 0
     is_connected: bool = True
     has_disconnected: bool = False
     has_all_acknowledged: bool = True
+    silent_ms: int = 0
+    silence_limit_ms: int = NO_LIMIT_MS
 
 
 @attrs.frozen
@@ -85,6 +89,8 @@ class Facts:
     # For how long the oldest output has been held, and min-replicas-to-write.
     waiting_ms: int = 0
     min_replicas: int = 0
+    # No user has chosen down-after, so the limits of the peers apply too.
+    derives_limits: bool = False
 
 
 class InSyncSet:
@@ -308,17 +314,24 @@ def has_returned(member: Member) -> bool:
 
 
 def _keeps_up(peer: Peer, facts: Facts) -> bool:
-    return peer.is_connected and peer.silence_ms < min(facts.down_after_ms // 2, _KEEP_UP_MS)
+    is_late = peer.late_ms >= min(facts.down_after_ms // 2, _KEEP_UP_MS)
+    return peer.is_connected and not is_late and not _has_vanished(peer, facts)
+
+
+def _has_vanished(peer: Peer, facts: Facts) -> bool:
+    return facts.derives_limits and peer.silent_ms >= peer.silence_limit_ms
 
 
 def may_reconnect(peer: Peer) -> bool:
-    return peer.has_disconnected and peer.silence_ms < _RECONNECT_MS
+    return peer.has_disconnected and peer.late_ms < _RECONNECT_MS
 
 
 def _is_silent(peer: Peer, facts: Facts, decided: Record) -> bool:
     if member_name(peer.member) == facts.successor:
-        return peer.silence_ms >= _HANDOVER_MS
-    # With too few members left, the clients would get errors instead of late replies.
-    left = sum(one.member in decided.members and not one.has_disconnected for one in facts.peers)
-    is_urgent = facts.waiting_ms >= _REPLY_WAIT_MS and left >= facts.min_replicas
-    return peer.silence_ms >= facts.down_after_ms or (peer.has_disconnected and (is_urgent or not may_reconnect(peer)))
+        return peer.late_ms >= _HANDOVER_MS
+    if peer.late_ms >= facts.down_after_ms or (peer.has_disconnected and not may_reconnect(peer)):
+        return True
+    # An idle shard keeps its members. With too few of them, the clients would get errors instead of late replies.
+    gone = [one.member for one in facts.peers if one.has_disconnected or _has_vanished(one, facts)]
+    left = sum(one.member in decided.members and one.member not in gone for one in facts.peers)
+    return peer.member in gone and facts.waiting_ms >= _REPLY_WAIT_MS and left >= facts.min_replicas

@@ -60,6 +60,8 @@ _RECONNECT_POLL_MS: Final = 10
 _PATIENCE_MS: Final = 3000
 # Held replies wait for down-after, and this time more for the removal of a silent member.
 _REMOVAL_MS: Final = 2000
+# The least time between two watermarks. Each one costs all sentinels work.
+_WATERMARK_MS: Final = 80
 
 _LEARNED: Final = declare_step("sync: a node knows a new configuration, and has not saved it")
 _WAITS_FOR_LEASES: Final = declare_step("sync: a new primary waits for its leases to end")
@@ -116,6 +118,7 @@ class SyncMachine:
         self.is_mode_adopted = False
         # The count of the node's changes at the last step, if that has left nothing to wait for. Otherwise -1.
         self.settled_at = -1
+        self.watermark_due_ms = 0
 
     def restore(self, start: Start) -> str:
         """Go on from the state file. Return a warning for the log, or an empty text."""
@@ -150,7 +153,7 @@ class SyncMachine:
             self._start = None
         return warning
 
-    def note_stored(self, offset: int, lineage: Lineage) -> None:
+    def note_stored(self, offset: int, lineage: Lineage, now_ms: int) -> None:
         """Take the end of a write that this serving primary and all members have stored.
 
         Other offsets are no watermarks, because the files of members may lack the end of the stream after a write.
@@ -159,6 +162,7 @@ class SyncMachine:
         names = [name for name, end in lineage if end >= offset]
         ids = tuple(dict.fromkeys((names[0], names[-1])))
         self.voting.raise_watermark(Watermark(version_of(self.in_sync.configuration), offset, ids))
+        self.watermark_due_ms = now_ms + _WATERMARK_MS
 
     def start(self, now_ms: int, *, has_files: bool = True) -> None:
         """Begin after the data is loaded."""
@@ -207,7 +211,9 @@ class SyncMachine:
             return None
         if in_sync.state is State.PROMOTING:
             return max(self._leases_end_ms(), node.now_ms + 1)
-        return node.now_ms + _RECONNECT_POLL_MS if any(map(may_reconnect, node.peers)) else None
+        left_ms = [_RECONNECT_POLL_MS for peer in node.peers if may_reconnect(peer)]
+        left_ms += [peer.silence_limit_ms - peer.silent_ms for peer in node.peers if peer.silent_ms != 0]
+        return min((node.now_ms + each for each in left_ms if each > 0), default=None)
 
     def _leases_end_ms(self) -> int:
         return max(self._node.granted_until_ms, self._earlier_leases_end_ms)
@@ -409,6 +415,7 @@ class SyncMachine:
             now_ms=node.now_ms,
             waiting_ms=node.waiting_ms,
             min_replicas=node.min_replicas,
+            derives_limits=voting.derives_limits(),
         )
 
     def _first_obstacle(self, node: NodeFacts) -> str:

@@ -81,6 +81,14 @@ class Voting:
             self.watermark = later(self.watermark, watermark)
             self._push_to_all(Request(self.decided(), watermark=self.watermark))
 
+    def alert(self) -> None:
+        """Have the sentinels find out now whether the primary answers."""
+        self._push_to_all(Request(self.decided(), misses_primary=True))
+
+    def derives_limits(self) -> bool:
+        reports = self.reports()
+        return bool(reports) and all(report.derives_limits for report in reports)
+
     def learn(self, configuration: Record | None, watermark: Watermark | None = None) -> None:
         """Take a decided version, and a watermark of its record, from another source than a sentinel."""
         before = self.decided()

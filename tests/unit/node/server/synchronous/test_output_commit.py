@@ -61,6 +61,12 @@ class Pair:
     def ask(self, lines):
         return self.read(self.send(lines))
 
+    def ask_with_member(self, lines):
+        client = self.send(lines)
+        assert self.read(client) == []
+        self.exchange()
+        return self.read(client)
+
 
 @pytest.fixture
 def pair():
@@ -135,8 +141,17 @@ def test_a_reply_waits_for_the_last_of_several_bursts_without_replies(pair):
     assert pair.read(client) == pair.read(pair.send("CLIENT REPLY ON", client)) == []
 
 
-def test_reads_need_a_lease_that_counts_from_the_request(pair):
+def test_each_read_waits_for_the_member_and_adds_nothing_to_the_stream(pair):
     offset = pair.server.replication.history.offset
+    assert pair.ask_with_member("GET k") == pair.ask_with_member("GET k") == [None]
+    assert pair.replica.server.local_member.granted_until_ms == 0
+    assert pair.server.replication.history.offset == pair.replica.server.replication.history.offset == offset
+
+
+def test_a_lease_counts_from_its_question(pair):
+    pair.primary.run(f"CONFIG SET replica-lease-milliseconds {LEASE_MS}")
+    pair.wait(50)
+    pair.ask_with_member("GET k")
     assert pair.ask("GET k") == [None]
     pair.wait(50)
     pair.link.pump()
@@ -148,7 +163,6 @@ def test_reads_need_a_lease_that_counts_from_the_request(pair):
     pair.exchange()
     assert pair.read(client) == [None]
     assert pair.replica.server.local_member.granted_until_ms > pair.held.acknowledgements.progress["b"].lease_end_ms
-    assert pair.server.replication.history.offset == pair.replica.server.replication.history.offset == offset
 
 
 @pytest.mark.parametrize("fault", ["fence", "other data", "disk of the replica", "disk of the primary"])
@@ -194,7 +208,8 @@ def test_the_member_stores_a_write_while_the_primary_syncs_it(durable):
     client = durable.send("SET a 3")
     durable.exchange()
     assert b"$1\r\n3" in durable.replica.host.aof_files[-1]
-    assert (durable.read(client), durable.ask("GET a"), durable.ask("GET b")) == ([], [], [b"2"])
+    assert durable.read(client) == durable.ask_with_member("GET a") == []
+    assert durable.ask_with_member("GET b") == [b"2"]
     durable.end_sync()
     assert durable.read(client) == [b"OK"]
 
@@ -246,9 +261,9 @@ def test_the_slow_disk_of_the_primary_is_not_blamed_on_the_member(durable):
     "write", ["SET k 1", "MULTI\nINCR k\nINCR j\nEXEC", "SET k 1 EX 9", "EVAL 'redis.call([[incr]], [[k]])' 0"]
 )
 @pytest.mark.parametrize("lines", ["GET b", "MGET a b\nPING\nHGETALL h", "PING\nEXISTS nothing"])
-def test_reads_of_other_keys_do_not_wait(durable, write, lines):
+def test_reads_of_other_keys_wait_for_no_disk(durable, write, lines):
     assert durable.ask(f"{write}\nPUBLISH c m") == []
-    assert len(durable.ask(lines)) == len(lines.splitlines())
+    assert len(durable.ask_with_member(lines)) == len(lines.splitlines())
 
 
 @pytest.mark.parametrize(
@@ -270,15 +285,9 @@ def test_a_read_waits_if_it_can_show_an_unconfirmed_write(durable, write, lines)
     client = durable.send(lines)
     assert durable.read(client) == []
     durable.exchange()
+    assert durable.read(client) == []
     durable.end_sync()
     assert durable.read(client) != []
-
-
-def test_a_read_of_other_keys_waits_without_a_lease(durable):
-    durable.ask("SET k 1")
-    durable.end_sync()
-    durable.wait(LEASE_MS + 50)
-    assert durable.ask("GET b") == []
 
 
 def test_reads_wait_until_the_members_have_what_the_node_had_before_it_served(durable):
@@ -297,7 +306,7 @@ def test_after_the_timeout_clients_are_closed_and_commands_refused(pair):
     assert (pair.read(client), output.must_close(client)) == ([], True)
     assert pair.ask("INCR k")[0].startswith("MASTERDOWN")
     pair.exchange()
-    assert pair.ask("GET k") == [b"1"]
+    assert pair.ask_with_member("GET k") == [b"1"]
 
 
 def test_too_much_unstored_data_stops_long_values_but_no_sentinel(pair):
@@ -312,7 +321,7 @@ def test_a_long_command_of_the_primary_is_no_silence_of_the_replica(pair):
     client = pair.send("INCR k")
     assert pair.read(client) == []
     pair.wait(60_000, step_ms=60_000)
-    assert pair.held.silence_ms("b") < LEASE_MS
+    assert pair.held.longest_late_ms() < 250
     pair.exchange()
     assert pair.read(client) == [1]
 
@@ -346,7 +355,7 @@ def test_a_field_shows_as_expired_only_when_the_member_has_deleted_it(pair, line
     client = pair.send(line)
     assert pair.read(client) == []
     pair.exchange()
-    assert pair.read(client) == pair.ask(line)
+    assert pair.read(client) == pair.ask_with_member(line)
     assert pair.replica.run("HGET h f") is None
 
 
@@ -362,6 +371,7 @@ def test_a_search_deletes_the_expired_keys_that_it_skips(pair, line, reply):
 def test_a_transaction_that_fails_for_an_expired_key_deletes_it(pair):
     pair.ask("SET k 1 PX 1000")
     client = pair.send("WATCH k\nMULTI")
+    pair.read(client)
     expire_on_the_primary(pair, "PING")
     pair.read(client)
     assert pair.read(pair.send("EXEC", client)) == []
@@ -376,8 +386,13 @@ def test_in_a_pause_only_reads_of_expired_data_wait(pair, line):
     pair.ask("CLIENT PAUSE 9999 WRITE")
     client = pair.send(line)
     pair.exchange()
-    assert (pair.read(client), pair.ask("GET live"), pair.primary.database.size) == ([], [b"1"], len(before))
+    assert (pair.read(client), pair.ask_with_member("GET live"), pair.primary.database.size) == (
+        [],
+        [b"1"],
+        len(before),
+    )
     pair.ask("CLIENT UNPAUSE")
+    assert pair.read(client) == []
     pair.exchange()
     assert len(pair.read(client)) == 1
     assert pair.replica.database.size == len(before) - 1

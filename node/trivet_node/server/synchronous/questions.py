@@ -1,0 +1,145 @@
+"""Sends and receives the messages between a primary and its members in the running node.
+
+    the primary    ask_if_due(), receive_acknowledgement(), give_up()
+    a member       receive_question(), acknowledge(), answer_while_busy()
+
+replication/member_messages.py has the messages, and machine/acknowledgements.py the rules.
+"""
+
+from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSING, Client
+from trivet_node.replication.member_messages import (
+    FAILED,
+    MEMBER,
+    SAVING,
+    Acknowledgement,
+    Farewell,
+    Question,
+    parse_from_primary,
+)
+from trivet_node.replication.primary_link import PrimaryLinkState
+from trivet_node.replication.replicas import ONLINE, Replica
+from trivet_node.server.propagation import feed_stream
+from trivet_node.server.slot_migration import slot_ledger
+from trivet_node.server.state import Server
+
+
+def ask_if_due(server: Server) -> None:
+    held = server.held_replies
+    acknowledgements = held.acknowledgements
+    question = acknowledgements.take_question(server.config.replica_lease_milliseconds, held.now_ms)
+    if question is None:
+        return
+    ledger = "" if server.cluster is None else server.cluster.state.table.ledger
+    for replica in server.replication.replicas.connected:
+        if _is_member_link(replica):
+            question.ledger = "" if acknowledgements.has_ledger(replica.member) else ledger
+            replica.client.reply.raw(question.encode())
+            server.mark_pending(replica.client)
+    if question.next_ms != 0:
+        schedule_heartbeat(server)
+
+
+def schedule_heartbeat(server: Server) -> None:
+    """Let a tick come when the next heartbeat is due, because clients that wait cause no burst."""
+    held = server.held_replies
+    if held.acknowledgements.is_in_use(held.now_ms):
+        server.drivers.cron.tick_by(held.acknowledgements.heartbeat_due_ms())
+
+
+def receive_acknowledgement(server: Server, replica: Replica, message: Acknowledgement) -> None:
+    held, unsaved = server.held_replies, server.aof.unsaved
+    acknowledgements = held.acknowledgements
+    if message.status == MEMBER and replica.member != message.member:
+        acknowledgements.forget_link(replica, server.monotonic_ms)
+        replica.member = message.member
+    is_following = replica.state == ONLINE and message.offset <= server.replication.history.offset
+    if not (held.is_on and is_following and server.role.is_primary and replica.member == message.member):
+        return
+    progress = acknowledgements.progress.get(message.member)
+    if progress is None and message.status == MEMBER:
+        server.tick_soon()
+    elif progress is not None and message.status == FAILED and message.member in acknowledgements.awaited:
+        unsaved.has_member_failed = True
+        if unsaved.are_hidden:
+            # This node has stopped writes too, so the member is not late, and is not removed.
+            message.status, message.offset = MEMBER, progress.offset
+    acknowledgements.receive(replica, message, server.config.replica_lease_milliseconds, server.monotonic_ms)
+
+
+def give_up(server: Server) -> None:
+    """Tell the members that they need not wait for the end of their leases. This node must run no command on data."""
+    for replica in server.replication.replicas.connected:
+        if _is_member_link(replica):
+            replica.client.reply.raw(Farewell.GIVES_UP.encode())
+            server.close_client(replica.client, CLOSE_AFTER_REPLY)
+
+
+def _is_member_link(replica: Replica) -> bool:
+    return replica.member != "" and replica.state == ONLINE and replica.client.flags & CLOSING == 0
+
+
+def receive_question(server: Server, client: Client, question: Question | None) -> None:
+    """Remove a REPLCONF LEASE from the stream. If it is a question, acknowledge() answers it."""
+    link = server.replication.primary_link
+    if link is None or link.client is not client:
+        return
+    if link.unforwarded_bytes() != 0:
+        feed_stream(server, link.take_applied(), link.has_write)
+    link.set_applied(client.parser.consumed())
+    link.take_applied()
+    if question is not None and link.question is not None:
+        question.include(link.question)
+    link.question = question
+    if question is not None and question.ledger:
+        slot_ledger.save(server, question.ledger)
+
+
+def acknowledge(server: Server, link: PrimaryLinkState) -> None:
+    """Tell the primary how far the file has come. Only the answer to a question with a ledger waits for the disk."""
+    client, question = link.client, link.question
+    status = FAILED if server.aof.write_error() else MEMBER
+    if question is not None and question.ledger and not slot_ledger.save(server, question.ledger):
+        if slot_ledger.is_slow(server):
+            # The primary asks again.
+            status = SAVING
+        else:
+            question = None
+    offset = server.aof.stored_offset(server.replication.history.offset)
+    if client is None or offset < 0 or server.replication.divergence:
+        return
+    if question is None and (status == FAILED or offset <= link.stored_offset):
+        return
+    if status != SAVING:
+        link.stored_offset = max(link.stored_offset, offset)
+    if question is not None:
+        link.question = None
+    client.reply.raw(_answer(server, link, status, question))
+    server.mark_pending(client)
+
+
+def answer_while_busy(server: Server, link: PrimaryLinkState, data: bytes, status: bytes) -> bytes:
+    """Take bytes of the stream that must wait for the running command. Return the answer to their last question.
+
+    `status` is BUSY, or MEMBER if this node only waits for its disk, which must not make it late.
+    """
+    server.drivers.cron.tick_by(server.monotonic_ms)
+    messages = [one for one in map(parse_from_primary, link.read_ahead(data)) if one is not None]
+    question = messages[-1] if messages else None
+    # After a farewell, another lease would only delay this node's takeover.
+    if not isinstance(question, Question) or server.replication.divergence:
+        return b""
+    if question.ledger and server.cluster is not None:
+        state = server.cluster.state
+        if state.is_saving or question.ledger != state.table.ledger:
+            # This node cannot save a ledger now, so it only shows that it lives.
+            return _answer(server, link, status, None)
+    return _answer(server, link, status, question)
+
+
+def _answer(server: Server, link: PrimaryLinkState, status: bytes, question: Question | None) -> bytes:
+    member = server.local_member
+    heartbeat_ms, now_ms = member.heartbeat_ms, server.stopwatch.clock.monotonic_ms()
+    message = member.answer(link.stored_offset, status, question, now_ms)
+    if member.heartbeat_ms < heartbeat_ms:
+        server.drivers.cron.tick_by(member.alert_due_ms(now_ms))
+    return message.encode()
