@@ -46,6 +46,7 @@ OWN_SETTINGS: Final = {
     "nat-gateway",
     "rdb-short-back-lengths",
     "replica-recovery-wait",
+    "replica-lease-milliseconds",
     "replica-replaced-files",
     *("receipts-max-age", "receipts-max-memory", "receipts-max-sessions"),
     "replication-mode",

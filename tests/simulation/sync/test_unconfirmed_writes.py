@@ -110,6 +110,17 @@ def test_a_write_waits_for_both_disks_at_once_and_a_read_for_none(simulate):
     assert write.succeeded
 
 
+def test_many_ticks_cause_few_watermarks(simulate):
+    """A shared fsync asks for a tick in each round of its writers, and each watermark costs all sentinels work."""
+    stage, watermarks = Stage(simulate(DURABLE)), set()
+    server = stage.primary.server
+    for _ in range(50):
+        stage.append(stage.primary)
+        server.tick_soon()
+        watermarks.add(server.synchronous.voting.watermark)
+    assert 5 <= len(watermarks) <= 14
+
+
 def write_in_loops(stage, counts, pause_ms=0):
     """Let a client write for each of `counts`, on slow disks. Return the times that the writes of each have taken."""
     system, times_ms = stage.system, [[] for _ in counts]

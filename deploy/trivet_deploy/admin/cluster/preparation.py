@@ -32,7 +32,7 @@ _SECRETS: Final = ("masteruser", "masterauth", *_BUS_SECRETS)
 _SHARED: Final = (
     *("appendonly", "appendfsync", "save", "maxmemory", "maxmemory-policy", "notify-keyspace-events"),
     *("min-replicas-to-write", "min-replicas-max-lag", "repl-backlog-size", "proto-max-bulk-len"),
-    *("busy-failover-timeout", "aof-history-seconds", "aof-history-max-size"),
+    *("busy-failover-timeout", "aof-history-seconds", "aof-history-max-size", "replica-lease-milliseconds"),
     *("busy-reply-threshold", "lua-memory-limit", "acl-pubsub-default", "shutdown-on-sigterm", "advertised-version"),
     *("search-default-dialect", "search-timeout"),
     *("cluster-node-timeout", "cluster-isolation-timeout", "cluster-require-full-coverage", "cluster-secret-required"),

@@ -18,6 +18,7 @@ from trivet_wire.replies import encode_command
 from trivet_wire.units import MS_PER_S
 
 _PERIOD_MS: Final = 1000
+_ABSENCE_MS: Final = 3000
 
 
 def tick(server: Server) -> None:
@@ -35,6 +36,8 @@ def tick(server: Server) -> None:
         send_acknowledgement(server, link)
     if now_ms - replication.last_cron_ms < _PERIOD_MS:
         return
+    if now_ms - replication.last_cron_ms > _ABSENCE_MS:
+        _excuse_member_links(server, now_ms)
     replication.last_cron_ms = now_ms
     if link is not None:
         _check_primary(server, link, now_ms)
@@ -49,6 +52,16 @@ def tick(server: Server) -> None:
     _free_unused_backlog(server, now_ms)
     # A replica that is silent for too long no longer counts as a good one.
     server.changes.report()
+
+
+def _excuse_member_links(server: Server, now_ms: int) -> None:
+    """This node has not run, and the other end may have slept too. A timeout would cost the shard a member."""
+    link = server.replication.primary_link
+    if link is not None and link.client is not None and server.local_member.name:
+        link.client.last_active_ms = now_ms
+    for replica in server.replication.replicas.connected:
+        if replica.member:
+            replica.client.last_active_ms = now_ms
 
 
 def _check_primary(server: Server, primary_link: PrimaryLinkState, now_ms: int) -> None:
