@@ -337,8 +337,8 @@ def lost(sentinel: Sentinel, link_id: int) -> None:
 def _probe(sentinel: Sentinel, link: Link) -> None:
     link.port, link.probe_id = Port.PROBING, sentinel.next_link_id
     sentinel.next_link_id += 1
-    # A distant node gets more time.
-    patience_ms = max(PROBE_PATIENCE_MS, 2 * link.opening_ms)
+    # A distant node gets more time. The time to open the link is the worse guide, because it can include a cut.
+    patience_ms = max(PROBE_PATIENCE_MS, 2 * min(link.delays_ms, default=link.opening_ms))
     sentinel.effects.append(ProbePort(link.probe_id, link.peer_host, link.address.port, patience_ms))
 
 

@@ -3,8 +3,8 @@
 import attrs
 import pytest
 
-from tests.simulation.sync.stage import REACTION_MS, Stage, leads
-from tests.simulation.sync.timing import CLUSTER, PAIR, begin, block
+from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, Stage, leads
+from tests.simulation.sync.timing import CLUSTER, PAIR, Caller, begin, block
 from trivet_deploy.internal.selftest.system import GROUP
 from trivet_deploy.servers.simulated_host.network import Network
 
@@ -71,6 +71,32 @@ def test_a_former_primary_is_a_member_again(simulate, shape, cut_ms) -> None:
     end()
     stage.expect(lambda: members(stage.replica) == 2, "the member", RETURN_MS)
     stage.check()
+
+
+@pytest.mark.interpreted
+def test_a_link_that_fails_again_and_again_seldom_stops_writes(simulate) -> None:
+    stage = begin(simulate)
+    writer = Caller(stage, "SET", "b", "1")
+    for _ in range(4):
+        end = cut_host(stage, stage.replica)
+        stage.run(2500)
+        end()
+        stage.run(1000)
+    assert sum(gap for gap in writer.gaps_ms() if gap > REPLY_MS) < 0.15 * 4 * 3500
+    stage.expect(lambda: members(stage.primary) == 2, "the member", RETURN_MS)
+
+
+def test_a_link_that_was_opened_during_a_cut_gets_no_more_patience(simulate) -> None:
+    stage = begin(simulate)
+    end = stage.cut(stage.sentinels[1:2], [stage.primary])
+    link = stage.sentinels[1].state.groups[GROUP].primary.link
+    stage.expect(lambda: link.is_opening, "a new connection")
+    stage.run(500)
+    end()
+    stage.run(2 * REACTION_MS)
+    assert link.opening_ms >= 500
+    cut_host(stage, stage.primary)
+    stage.expect(lambda: leads(stage.replica), "the failover", 900)
 
 
 def test_a_replica_keeps_its_link_to_a_primary_that_is_only_blocked(simulate) -> None:

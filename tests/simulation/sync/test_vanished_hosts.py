@@ -57,6 +57,18 @@ def test_an_idle_primary_that_vanishes_is_replaced_after_one_ping_and_the_limit(
     stage.check()
 
 
+@pytest.mark.parametrize("shape", [CLUSTER, PROXY], ids=["cluster", "proxy"])
+def test_writes_resume_within_half_a_second_after_the_host_has_vanished(simulate, shape) -> None:
+    stage = begin(simulate, shape)
+    Caller(stage, "SET", "b", "1")
+    link = next(link for link in primary_links(stage)[::-1] if link.address.host == stage.primary.address)
+    # The next regular PING is far away.
+    ms_until(stage, lambda: stage.sentinels[-1].host.monotonic_ms() - link.ping_sent_ms == 10)
+    vanish(stage)
+    assert ms_until(stage, lambda: leads(stage.replica)) < 450
+    assert stage.append(stage.replica).succeeded
+
+
 def test_an_alert_lets_the_limit_begin(simulate) -> None:
     stage = begin(simulate)
     links = primary_links(stage)
