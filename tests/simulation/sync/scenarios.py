@@ -90,6 +90,18 @@ def read_on_a_replaced_primary(stage: Stage) -> None:
     read_after_a_promotion(stage)
 
 
+def read_on_a_frozen_primary(stage: Stage) -> None:
+    """By its own clocks, the primary has just heard from its member. Clients reach it before the other servers do."""
+    stage.read(stage.primary)
+    stage.primary.freeze()
+    stage.isolate(stage.primary)
+    stage.expect(lambda: leads(stage.replica), "the failover")
+    stage.write(stage.replica)
+    stage.primary.thaw()
+    for _ in range(5):
+        stage.read(stage.primary)
+
+
 def read_after_a_restart_of_the_successor(stage: Stage) -> None:
     stage.isolate(stage.primary)
     # Sentinels that start connect at once.

@@ -172,6 +172,7 @@ RULES = {
         "old data: read .* after read",
     ),
     "question": Rule(scenarios.read_on_a_replaced_primary, Acknowledgements, "confirm", returning(True)),
+    "question after a freeze": Rule(scenarios.read_on_a_frozen_primary, Acknowledgements, "confirm", returning(True)),
     "wait for granted leases": Rule(
         scenarios.read_on_a_replaced_primary, LocalMember, "grant_lease", returning(None), shape=WITH_LEASES
     ),

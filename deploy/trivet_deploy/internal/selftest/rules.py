@@ -123,7 +123,8 @@ class _Rules:
 
     def _check_service(self) -> None:
         now_ms, before = self._world.now_ms, self._served_twice_since_ms
-        serving = {node: slots for node in self._system.nodes if (slots := served(node))}
+        # A node steps down when its own clock has measured the timeout. The histories show whether it has replied.
+        serving = {node: slots for node in self._system.nodes if not node.clock.has_fault and (slots := served(node))}
         self._served_twice_since_ms = {
             (one, other): before.get((one, other), now_ms)
             for one, other in itertools.combinations(serving, 2)

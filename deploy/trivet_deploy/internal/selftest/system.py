@@ -241,14 +241,14 @@ class System:
             raise BrokenRule(f"{server.name} has answered {request} with {reply!r}")
 
     def heal(self, *, without: frozenset[Machine] = frozenset()) -> None:
-        """End all faults of the network, the disks and the processes. The machines `without` stay cut off."""
+        """End all faults of the network, disks, clocks and processes. The machines `without` stay cut off."""
         self.world.note("the faults end", level="fault")
         self.world.network.heal()
         self.world.cut(without, self.world.machines)
         for server in (each for each in self.servers if each not in without):
             storage = server.storage
             storage.sync_ms = storage.write_error = storage.sync_error = storage.directory_error = 0
-            server.resume()
+            server.thaw()
             server.start()
         for node in self.nodes:
             node.script_ms, node.load_ms, node.job_s = 0, 0, JOB_S

@@ -190,7 +190,9 @@ class Load:
 
     def _send_to_all(self, workload: Workload, slot: int, *, is_write: bool, but: Machine | None = None) -> None:
         for node in self.primaries(slot) if self._timer is not None else ():
-            if node is not but and self._waiting[node, is_write] < _WAITING_MAX:
+            # After the thaw, such a write would hold the reads of its key, which could show an old value.
+            hides_reads = is_write and node.clock.has_fault and not node.is_running
+            if node is not but and not hides_reads and self._waiting[node, is_write] < _WAITING_MAX:
                 in_session = self._has_sessions and workload.fits_session and self.sessions.should_use()
                 self.send(node, workload, slot, is_write=is_write, in_session=in_session)
 

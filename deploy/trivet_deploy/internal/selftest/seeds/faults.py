@@ -1,11 +1,13 @@
 """The faults of processes, networks, disks and clocks. Each returns whether it was possible."""
 
 import errno
+import itertools
 from functools import partial
 from typing import Final
 
 from trivet_deploy.internal.selftest.seeds.strike import LOST_FILES, Strike
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS
+from trivet_deploy.servers.simulated_host.clock import DRIFT_MAX, STOPPED
 from trivet_deploy.servers.simulated_host.machine import Machine
 from trivet_deploy.servers.simulated_host.servers import SimulatedNode, SimulatedServer
 
@@ -13,6 +15,9 @@ _AOF_DIRECTORY: Final = "appendonlydir"
 _STATE_FILE: Final = "appendonlydir-appendonly.aof.in-sync"
 _CLIENT_TYPES: Final = ("normal", "pubsub", "replica", "master")
 _CLOCK_STEPS_MS: Final = (500, 30_000, 3_600_000)
+_CLOCK_JUMPS_MS: Final = (150, 700, 3000, 60_000, 3_600_000, 40 * 86_400_000)
+# A faster clock would only make the run slow: a jump has the same effect.
+_CLOCK_RATES: Final = (STOPPED, STOPPED, 0.01, 0.1, 0.5, 0.8, 1.25, 2, 5, 20)
 # The time in which what a process has just sent gets to the others.
 _SOON_MS: Final = 30
 
@@ -259,5 +264,50 @@ def different_clocks(strike: Strike) -> bool:
 def _step_clock(strike: Strike, server: SimulatedServer) -> None:
     random, clock = strike.random, server.clock
     clock.offset_ms += random.choice((-1, 1)) * random.choice(_CLOCK_STEPS_MS)
-    clock.set_rate(random.uniform(0.995, 1.005))
+    clock.set_rate(random.uniform(1 - DRIFT_MAX, 1 + DRIFT_MAX))
     strike.tell(f"has a clock that is {abs(clock.offset_ms)} ms {'behind' if clock.offset_ms < 0 else 'ahead'}", server)
+
+
+# Clocks without a bound. Only synchronous replication without leases keeps its promise with these.
+
+
+def freeze(strike: Strike) -> bool:
+    """A frozen machine may also drop packets. TCP repeats them late, so clients can be the first to reach it again."""
+    system, victim, duration_ms = strike.system, strike.victim, strike.duration_ms()
+    if not victim.is_up:
+        return False
+    victim.freeze()
+    if strike.random.random() < 0.6:
+        # That is long enough for a failover.
+        duration_ms += DOWN_AFTER_MS * system.shape.time_scale
+        strike.scene.end_ms = max(strike.scene.end_ms, system.world.now_ms + duration_ms + _SOON_MS)
+        repair = system.world.cut([victim], system.servers)
+        strike.lasts("is cut off", repair, duration_ms=duration_ms + strike.random.randint(_SOON_MS, 1000))
+    return strike.lasts("is paused with its clocks", partial(_thaw, strike), duration_ms=duration_ms)
+
+
+def _thaw(strike: Strike) -> None:
+    """The random requests would seldom hit the first moment, in which a replaced primary knows least."""
+    load = strike.scene.load
+    strike.victim.thaw()
+    for slot, workload in itertools.product(load.slots, load.workloads):
+        if strike.victim is strike.node and strike.node.claims(slot):
+            load.send(strike.node, workload, slot, is_write=False)
+
+
+def clock_jump(strike: Strike) -> bool:
+    jump_ms = strike.random.choice(_CLOCK_JUMPS_MS)
+    strike.victim.clock.jump(jump_ms)
+    strike.tell(f"has clocks that jump ahead by {jump_ms} ms")
+    return True
+
+
+def clock_drift(strike: Strike) -> bool:
+    """The victim may be cut off meanwhile: with a slow clock, it then notices that long after the others."""
+    system, victim, duration_ms = strike.system, strike.victim, strike.duration_ms()
+    rate = strike.random.choice(_CLOCK_RATES)
+    victim.clock.set_rate(rate)
+    if strike.random.random() < 0.4:
+        strike.lasts("is cut off", system.world.cut([victim], system.servers), duration_ms=duration_ms)
+    text = "has clocks that stand still" if rate == STOPPED else f"has clocks that run at {rate} times their rate"
+    return strike.lasts(text, partial(victim.clock.set_rate, 1), duration_ms=duration_ms)

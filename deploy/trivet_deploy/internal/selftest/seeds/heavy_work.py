@@ -92,6 +92,7 @@ def is_calm(system: System) -> bool:
     watched = [node for group in groups for node in group.nodes() if node.address.host in running]
     return (
         not system.defect()
+        and not any(server.clock.has_fault for server in system.servers)
         # A message that a partition has held up can still report a node as failed.
         and system.world.scheduler.now_us > system.world.network.repeats_until_us
         and not (system.shape.shards and any(node.state.manual_failover.until_ms != NEVER for node in system.nodes))

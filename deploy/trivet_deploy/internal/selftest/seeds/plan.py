@@ -10,6 +10,7 @@ Two in three plans run the default: synchronous replication with `appendfsync al
 disks, so most of them have disks that take their time. The other plans draw another mode or another fsync policy.
 
 Two in three plans with synchronous replication also get sessions, and further faults at the steps of their receipts.
+Most plans that stay in that mode get clocks that stop, jump or drift without a bound. Some set leases instead.
 In some plans, work takes time during the faults, or the nodes have much data. Some end with heavy work for the healed
 system. Half of the plans that fit a shipped configuration run with its settings, and not with the short timeouts of the
 others.
@@ -35,6 +36,7 @@ from trivet_wire.host.steps import declared_steps
 FAULTS_MS: Final = 5000
 _MUCH_DATA_CHANCE: Final = 0.08
 _DEFAULT_CHANCE: Final = 2 / 3
+_LEASE_CHANCE: Final = 0.15
 
 Effect = Callable[[Strike], bool]
 
@@ -79,6 +81,8 @@ _WEIGHTS: Final[dict[Effect, tuple[int, int]]] = {
 }
 # These last from the beginning of a run.
 _CONDITIONS: Final = (faults.slow_scripts, faults.different_clocks)
+_CLOCK_FAULTS: Final = (faults.freeze, faults.freeze, faults.clock_drift, faults.clock_drift, faults.clock_jump)
+_SYNCHRONOUS_PROTOCOLS: Final = ("slot move:", "key move:", "sync:", "shard configuration:")
 _SLOW_STEPS: Final = (much_data.slow_loads, much_data.slow_snapshots, much_data.slow_transfers, much_data.slow_fsyncs)
 
 _ONE_SYNC: Final = Deployment()
@@ -254,7 +258,7 @@ def plan_of(seed: int) -> SeedPlan:
         plan = draw(seed, random)
     if is_default:
         plan = attrs.evolve(plan, shape=attrs.evolve(plan.shape, mode="sync", appendfsync="always", settings={}))
-    for add in (_add_fsyncs, _add_sessions, _add_work, _add_absence, _add_configuration):
+    for add in (_add_fsyncs, _add_sessions, _add_work, _add_absence, _add_clocks, _add_configuration):
         plan = add(plan, random)
     return attrs.evolve(plan, faults=tuple(sorted(plan.faults, key=lambda fault: (fault.step, fault.time_ms))))
 
@@ -270,6 +274,29 @@ def _add_configuration(plan: SeedPlan, random: Random) -> SeedPlan:
     shape = attrs.evolve(shape, shipped=random.choice(names))
     later = tuple(attrs.evolve(fault, time_ms=fault.time_ms * shape.time_scale) for fault in plan.faults)
     return attrs.evolve(plan, shape=shape, faults=later, duration_ms=plan.duration_ms * shape.time_scale)
+
+
+def _add_clocks(plan: SeedPlan, random: Random) -> SeedPlan:
+    """Leases and asynchronous replication assume that monotonic clocks run at about the same rate."""
+    effects = [fault.effect for fault in plan.faults]
+    if plan.shape.mode != "sync" or actions.mode_switch in effects:
+        return plan
+    if random.random() < _LEASE_CHANCE:
+        settings = {**plan.shape.settings, "replica-lease-milliseconds": 200}
+        return attrs.evolve(plan, shape=attrs.evolve(plan.shape, settings=settings))
+    # A fault that strikes at a step of a protocol, or just after another one, meets a move or a failover.
+    themes = [theme for theme in THEMES if any(cause in effects for cause in theme.causes)]
+    steps = [step for theme in themes for step in theme.steps() if step.startswith(_SYNCHRONOUS_PROTOCOLS)]
+    steps = [fault.step for fault in plan.faults if fault.step] + random.sample(steps, min(2, len(steps)))
+    times_ms = [random.randrange(plan.duration_ms), *(fault.time_ms for fault in plan.faults if fault.time_ms)]
+    chosen = list(plan.faults)
+    for effect in random.choices(_CLOCK_FAULTS, k=random.choice((0, 1, 2, 3, 4))):
+        if steps and random.random() < 0.5:
+            chosen.append(Fault(effect, random.getrandbits(32), 0, random.choice(steps), random.choice((0, 0, 1))))
+        else:
+            time_ms = random.choice(times_ms) + int(random.expovariate(1 / 200))
+            chosen.append(Fault(effect, random.getrandbits(32), time_ms, is_cause=random.random() < 0.5))
+    return attrs.evolve(plan, faults=tuple(chosen))
 
 
 def _add_fsyncs(plan: SeedPlan, random: Random) -> SeedPlan:
