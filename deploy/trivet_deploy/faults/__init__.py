@@ -3,6 +3,7 @@
 table           each fault with its names and arguments
 disk            a full disk for one server
 clock           a clock of its own for one server
+packets         a vanished host, for the benchmark of failovers
 links           starts the relay in front of all servers, and sends it the `rules`
 relay           that process: `ends` delays a connection, `conversation` refuses its requests and loses its replies
 translation     changes the addresses in replies, for clients in containers

@@ -13,6 +13,7 @@
     the sender of a signal                     the terminal, if the process is in its foreground
     huge pages, madvise, pipe size, OFD locks  not used
     sync_file_range, socket filters            not used
+    the sockets of another process             out of reach
 
 Each child process of a node imports this module, so large modules are imported only by the fallbacks that need them.
 """
@@ -30,7 +31,7 @@ import socket
 import struct
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
@@ -67,6 +68,10 @@ _M_MMAP_THRESHOLD: Final = -3
 _MMAP_THRESHOLD_MAX: Final = 32 * 1024 * 1024
 
 _SO_ATTACH_FILTER: Final = 26
+_SO_DETACH_FILTER: Final = 27
+_PIDFD_GETFD: Final = 438
+# A socket filter of one instruction: accept no byte.
+_NO_PACKETS: Final = ((0x06, 0, 0, 0),)
 # Classic BPF for a TCP segment. Each instruction has its code, its jumps if true and if false, and a constant.
 _ONLY_DATA_AND_ENDS: Final = (
     (0x30, 0, 0, 13),  # Load the flags,
@@ -112,10 +117,44 @@ def open_epoll() -> Any:
 def ignore_keepalives(connection: socket.socket) -> None:
     """Let the peer's TCP keepalives go unanswered, if the system can. The connection can no longer send reliably."""
     if not IS_PORTABLE:
-        code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *each) for each in _ONLY_DATA_AND_ENDS))
-        program = struct.pack("HP", len(_ONLY_DATA_AND_ENDS), ctypes.addressof(code))
         with contextlib.suppress(OSError):
-            connection.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, program)
+            _attach_filter(connection, _ONLY_DATA_AND_ENDS)
+
+
+@contextlib.contextmanager
+def dropping_packets(pid: int, descriptor: int) -> Iterator[None]:
+    """Let a socket of a child process drop all that arrives. Raises OSError. See can_borrow_sockets()."""
+    with socket.socket(fileno=_borrow(pid, descriptor)) as borrowed:
+        _attach_filter(borrowed, _NO_PACKETS)
+        try:
+            yield
+        finally:
+            borrowed.setsockopt(socket.SOL_SOCKET, _SO_DETACH_FILTER, 0)
+
+
+def can_borrow_sockets() -> bool:
+    if not IS_PORTABLE:
+        with contextlib.suppress(OSError), socket.socket() as own:
+            os.close(_borrow(os.getpid(), own.fileno()))
+            return True
+    return False
+
+
+def _borrow(pid: int, descriptor: int) -> int:
+    """Return a copy of a process's descriptor."""
+    process = getattr(os, "pidfd_open")(pid)  # noqa: B009 (only Linux has it)
+    try:
+        copy: int = _LIBC.syscall(_PIDFD_GETFD, process, descriptor, 0)
+        if copy < 0:
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        return copy
+    finally:
+        os.close(process)
+
+
+def _attach_filter(sock: socket.socket, instructions: Sequence[tuple[int, int, int, int]]) -> None:
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *each) for each in instructions))
+    sock.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HP", len(instructions), ctypes.addressof(code)))
 
 
 def default_gateway() -> str:

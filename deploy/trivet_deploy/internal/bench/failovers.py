@@ -4,9 +4,8 @@ Each client has its own process. It pauses for 5 ms after each write, and tries 
 defaults of `trivet up`, and the peers have their own. Before a planned stop, a node gets `shutdown-on-sigterm failover`
 if it knows that setting, as it does in Compose and Kubernetes.
 
-A host vanishes when all its processes are paused at once: they send nothing more, and close no connection. That needs
-no root, works for each system, and puts no relay between the servers. Unlike with dropped packets, the kernel still
-accepts connections. As on three real hosts, a node shares its host with a sentinel, and with a node of another shard.
+A vanished host sends nothing, and drops all packets (faults/packets.py). As on three real hosts, a node shares its host
+with a sentinel, and with a node of another shard.
 """
 
 import base64
@@ -15,7 +14,6 @@ import json
 import logging
 import random
 import shutil
-import signal
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -27,13 +25,14 @@ from itertools import cycle
 from multiprocessing.connection import Connection
 from pathlib import Path
 from statistics import median
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, cast
 
 from rich.console import Console
 from rich.table import Table
 
 from trivet_client import sync
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.faults import packets
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.outages import default_cluster, receive, started
 from trivet_deploy.internal.bench.servers import wait_for
@@ -41,6 +40,7 @@ from trivet_deploy.model.info import SYNC
 from trivet_deploy.model.settings import APPENDFSYNC, SHIPPED
 from trivet_deploy.network import LOOPBACK, free_port
 from trivet_deploy.servers.supervisor.owner import Child, supervisor
+from trivet_deploy.servers.supervisor.processes import ProcessId
 from trivet_deploy.servers.supervisor.programs import COMMAND, Program
 from trivet_deploy.testing.cluster import LocalCluster
 from trivet_deploy.testing.group import ServerGroup, use_shape
@@ -67,24 +67,29 @@ Connect = Callable[[], Callable[[], object]]
 
 
 class System(NamedTuple):
-    """Running servers, and their clients by name. `vanish` takes `is_primary`, and `end` also `is_planned`."""
+    """Running servers, and their clients by name. `host_of` takes `is_primary`, and `end` also `is_planned`."""
 
     clients: Mapping[str, Connect]
-    vanish: Callable[[bool], None]
+    host_of: Callable[[bool], list[ProcessId]]
     end: Callable[[bool, bool], None]
     hand_over: Callable[[], object]
     restore: Callable[[], None]
 
 
-FAULTS: Final[dict[str, Callable[[System], object]]] = {
-    "a primary's host vanishes": lambda system: system.vanish(True),
-    "a replica's host vanishes": lambda system: system.vanish(False),
-    "kill -9 of a primary": lambda system: system.end(True, False),
-    "kill -9 of a replica": lambda system: system.end(False, False),
-    "planned stop of a primary": lambda system: system.end(True, True),
-    "planned stop of a replica": lambda system: system.end(False, True),
-    "handover, as by CLUSTER FAILOVER": lambda system: system.hand_over(),
+# Each fault gets a stack for what must be undone before System.restore().
+Fault = Callable[[System, ExitStack], object]
+_OF_HOSTS: Final[dict[str, Fault]] = {
+    "a primary's host vanishes": lambda system, undo: undo.enter_context(packets.vanished(system.host_of(True))),
+    "a replica's host vanishes": lambda system, undo: undo.enter_context(packets.vanished(system.host_of(False))),
 }
+_OF_PROCESSES: Final[dict[str, Fault]] = {
+    "kill -9 of a primary": lambda system, _: system.end(True, False),
+    "kill -9 of a replica": lambda system, _: system.end(False, False),
+    "planned stop of a primary": lambda system, _: system.end(True, True),
+    "planned stop of a replica": lambda system, _: system.end(False, True),
+    "handover, as by CLUSTER FAILOVER": lambda system, _: system.hand_over(),
+}
+FAULTS: Final = _OF_HOSTS | _OF_PROCESSES
 
 
 def bench_failovers(peers: Mapping[str, str], rounds: int, only: str, console: Console) -> dict[str, Any]:
@@ -99,11 +104,14 @@ def bench_failovers(peers: Mapping[str, str], rounds: int, only: str, console: C
         systems["etcd"] = _etcd
     else:
         console.print("etcd is not on PATH, so it is left out.")
+    possible = FAULTS if packets.is_available() else _OF_PROCESSES
+    if possible is not FAULTS:
+        console.print("Vanished hosts are left out: they need Linux 5.6, and in Docker `--cap-add SYS_PTRACE`.")
     systems |= {name: partial(_peer_cluster, name, path) for name, path in peers.items()}
     gaps_s: dict[str, dict[str, list[float]]] = {}
     try:
         for name, running in systems.items():
-            if faults := [fault for fault in FAULTS if only in f"{name} {fault}"]:
+            if faults := [fault for fault in possible if only in f"{name} {fault}"]:
                 with console.status(name), running() as system:
                     for fault, client, gap_s in measure_gaps(system, faults, rounds):
                         gaps_s.setdefault(client, {}).setdefault(fault, []).append(gap_s)
@@ -146,8 +154,9 @@ def measure_gaps(system: System, faults: Sequence[str], rounds: int) -> Iterator
             lost_s = 0.0
             for _ in range(rounds):
                 gaps_since_last_call()
-                FAULTS[fault](system)
-                gaps_s = gaps_since_last_call()
+                with ExitStack() as undo:
+                    FAULTS[fault](system, undo)
+                    gaps_s = gaps_since_last_call()
                 yield from ((fault, name, gap_s) for name, gap_s in gaps_s.items())
                 system.restore()
                 if (lost_s := lost_s + min(gaps_s.values())) > _LOST_MAX_S:
@@ -205,13 +214,13 @@ def _system_of_cluster(cluster: LocalCluster, clients: Mapping[str, Connect]) ->
     def node(is_primary: bool, key: str = _KEY) -> Node:
         return cluster.primary_of(key) if is_primary else cluster.replicas_of(key)[0]
 
-    def vanish(is_primary: bool) -> None:
-        _vanish(cluster, [node(is_primary), node(not is_primary, _KEY_OF_ANOTHER_SHARD)])
+    def host_of(is_primary: bool) -> list[ProcessId]:
+        return _host(cluster, [node(is_primary), node(not is_primary, _KEY_OF_ANOTHER_SHARD)])
 
     def end(is_primary: bool, is_planned: bool) -> None:
         _end(cluster, node(is_primary), is_planned)
 
-    return System(clients, vanish, end, partial(cluster.failover, _KEY), cluster.restore)
+    return System(clients, host_of, end, partial(cluster.failover, _KEY), partial(_restore, cluster))
 
 
 @contextmanager
@@ -223,8 +232,8 @@ def _trivet_proxy() -> Iterator[System]:
     def node(is_primary: bool) -> Node:
         return next(node for node in group.nodes if (node.role == "primary") == is_primary)
 
-    def vanish(is_primary: bool) -> None:
-        _vanish(group, [node(is_primary)])
+    def host_of(is_primary: bool) -> list[ProcessId]:
+        return _host(group, [node(is_primary)])
 
     def end(is_primary: bool, is_planned: bool) -> None:
         _end(group, node(is_primary), is_planned)
@@ -236,13 +245,22 @@ def _trivet_proxy() -> Iterator[System]:
             "trivet_client with sentinels": partial(_our_client, sync.Client, url),
             "redis-py through the proxy": partial(_redis_py, "redis", "Redis", group.proxy_url),
         }
-        yield System(clients, vanish, end, group.failover, group.restore)
+        yield System(clients, host_of, end, group.failover, partial(_restore, group))
 
 
-def _vanish(group: ServerGroup, nodes: Sequence[Node]) -> None:
-    sentinels = [server.address.port for server in group.servers if server.is_sentinel]
-    for port in (*(node.port for node in nodes), *random.sample(sentinels, min(1, len(sentinels)))):
-        group.pause(port)
+def _host(group: ServerGroup, nodes: Sequence[Node]) -> list[ProcessId]:
+    """Return the processes of these nodes, and of one sentinel if the group has any."""
+    sentinels = [server for server in group.servers if server.is_sentinel]
+    servers = [server for server in group.servers if any(server.address.port == node.port for node in nodes)]
+    servers += random.sample(sentinels, min(1, len(sentinels)))
+    return [cast(ProcessId, server.process) for server in servers]
+
+
+def _restore(group: ServerGroup) -> None:
+    """A sentinel that was paused for seconds is in TILT mode, in which it would not help with the next failover."""
+    group.restore()
+    sentinels = [server for server in group.servers if server.is_sentinel]
+    wait_for(lambda: all(b"sentinel_tilt:0" in each.call("INFO", "sentinel") for each in sentinels), "the sentinels")
 
 
 def _end(group: ServerGroup, node: Node, is_planned: bool) -> None:
@@ -311,8 +329,8 @@ def _etcd() -> Iterator[System]:
                 return port, status["header"]["member_id"]
         raise BenchError("etcd has no leader, or no follower")
 
-    def vanish(is_primary: bool) -> None:
-        processes[member(is_primary)[0]].send_signal(signal.SIGSTOP)
+    def host_of(is_primary: bool) -> list[ProcessId]:
+        return [processes[member(is_primary)[0]].process]
 
     def end(is_primary: bool, is_planned: bool) -> None:
         process = processes[member(is_primary)[0]]
@@ -327,11 +345,10 @@ def _etcd() -> Iterator[System]:
         for port in urls:
             if port not in processes or processes[port].poll() is not None:
                 processes[port] = start(port)
-            processes[port].send_signal(signal.SIGCONT)
         # A read needs a leader, and a member that has caught up with it.
         wait_for(lambda: all(ask(port, "kv/range", key="AA==") for port in urls), "the members of etcd")
 
     processes: dict[int, Child] = {}
     with tempfile.TemporaryDirectory(prefix="trivet-bench-") as folder, ExitStack() as stack:
         restore()
-        yield System({"etcd": partial(_etcd_client, list(urls))}, vanish, end, hand_over, restore)
+        yield System({"etcd": partial(_etcd_client, list(urls))}, host_of, end, hand_over, restore)

@@ -1,12 +1,17 @@
 """The benchmark of the gaps between writes: its table, and a short run."""
 
+import socket
+
 import pytest
 from rich.console import Console
 
+from trivet_deploy import LocalServer
+from trivet_deploy.faults import packets
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.failovers import FAULTS, bench_failovers, gap_cells
 
 VANISH, _, KILL, _, STOP, *_ = FAULTS
+needs_filters = pytest.mark.skipif(not packets.is_available(), reason="needs pidfd_getfd() of Linux")
 
 
 def test_a_cell_has_the_median_and_the_range_of_its_rounds():
@@ -34,6 +39,22 @@ def test_each_client_writes_again_after_a_crash():
     assert [list(row) for row in gaps_s.values()] == [[KILL]] * 3
 
 
+@needs_filters
+def test_a_vanished_host_accepts_no_connection_and_answers_when_it_is_back():
+    server = LocalServer()
+    server.uses_links = False
+    with server, socket.create_connection(address := ("127.0.0.1", server.port), 30) as old:
+        old.sendall(b"PING\r\n")
+        assert old.recv(100) == b"+PONG\r\n"
+        with packets.vanished([server.servers[0].process]):
+            old.sendall(b"PING\r\n")
+            with pytest.raises(TimeoutError):
+                socket.create_connection(address, 0.1)
+        assert old.recv(100) == b"+PONG\r\n"
+        socket.create_connection(address, 30).close()
+
+
+@needs_filters
 @pytest.mark.release
 def test_each_client_writes_again_while_a_host_is_gone():
     gaps_s = bench_failovers({}, 1, f"proxy {VANISH}", Console(quiet=True))["gaps_s"]
