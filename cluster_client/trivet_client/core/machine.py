@@ -123,7 +123,7 @@ class Machine:
         times = [nodes.tick(now) for nodes in self._all_nodes]
         times.append(self.shards.tick(now))
         for node in self.nodes.late(now, besides=self.shards.troubled):
-            if node.address in self.router.fetched.primaries:
+            if node.is_primary:
                 self.discovery.hurry(node.late_s(now))
             elif node.is_slow(now):
                 self.discovery.request()

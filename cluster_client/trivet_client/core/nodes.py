@@ -75,8 +75,9 @@ class Offer:
 class Node:
     """The links to one server. Dicts serve as ordered sets, so that equal seeds give equal runs."""
 
-    is_listed = False
+    is_listed = is_primary = False
     left_at = math.inf
+    replaced_at = -math.inf
     # When the latest answered heartbeat was sent. All that the server had pushed by then has arrived. The time of the
     # answer would not do: the blocking shell reads it only at the next call.
     confirmed_at = -math.inf
@@ -397,15 +398,20 @@ class Nodes:
         return [link for node in self._nodes.values() if (link := node.plain_link) and link.is_silent(now)]
 
     def use_topology(self, topology: Topology, now: float) -> None:
-        """Give up the servers that have failed or left: at once if they are slow, else after a moment."""
+        """Give up the servers that have failed or left: at once if they are slow, else after a moment.
+
+        A primary that was just replaced is also given up if it is slow. Sentinels still list it, as a replica.
+        """
         alive = topology.addresses - topology.failed
         for node in map(self.at, sorted(alive)):
             node.is_listed, node.left_at = True, math.inf
         for node in list(self._nodes.values()):
-            if node.is_listed and node.address not in alive:
+            if node.is_primary != (node.address in topology.primaries):
+                node.is_primary, node.replaced_at = not node.is_primary, now if node.is_primary else -math.inf
+            if has_left := node.is_listed and node.address not in alive:
                 node.left_at = min(node.left_at, now)
-                if node.is_slow(now):
-                    node.close(ConnectionError("the node has failed"))
+            if (has_left or now - node.replaced_at < _LEAVING_S) and node.is_slow(now):
+                node.close(ConnectionError("the node has failed"))
 
     def tick(self, now: float) -> float:
         """Return the time of the next tick."""

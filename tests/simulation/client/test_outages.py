@@ -155,7 +155,8 @@ async def test_new_calls_wait_a_moment_for_the_redirections_of_a_replaced_primar
         await anyio.sleep(0.01)
         await client.execute_on(former, "PING")
         async with trivet_cluster.clients_slow(delay_ms, [primary]):
-            assert await together(partial(client.incr, "a"), later) == ([1, 2] if delay_ms == 100 else [2, 1])
+            # After 100 ms the redirection comes. After 900 the client has left the silent node, and asked for receipts.
+            assert await together(partial(client.incr, "a"), later) == [1, 2]
 
 
 async def test_reads_pass_the_writes_that_a_node_refuses(shell, trivet_server):

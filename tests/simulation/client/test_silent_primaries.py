@@ -8,6 +8,7 @@ import pytest
 
 from tests.simulation.client.applications import (
     after,
+    ask,
     connect,
     lasting,
     machine_of,
@@ -16,7 +17,11 @@ from tests.simulation.client.applications import (
     together,
 )
 from trivet_client import Address, Retry
+from trivet_client.core.link import TICK_S
+from trivet_client.core.nodes import SUSPECT_AFTER_S
 from trivet_deploy import LocalCluster
+from trivet_wire.reply_parsing import as_dict
+from trivet_wire.silence import down_after_text
 
 pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 # A pause between searches, as much for a vanished server that is asked, and the round trips to the new primary.
@@ -31,44 +36,56 @@ def hosts_of_primary(servers):
         yield [primary_and_replica(servers)[0].port, sentinel, *(node.port for node in others)]
 
 
-async def check_lag(servers, client):
-    async def time_of_increment(count):
-        assert await client.incr("a") == count + 1
+async def derive_limits(servers):
+    """The kit sets a fixed time. With derived limits, sentinels list the silent primary as a replica that is up."""
+    for sentinel in (server for server in servers.servers if server.is_sentinel):
+        for group in map(as_dict, sentinel.call("SENTINEL", "MASTERS")):
+            sentinel.call("SENTINEL", "SET", group[b"name"], "down-after-milliseconds", down_after_text(2000, True))
+    await anyio.sleep(1)
+
+
+async def check_lag(servers, client, command="incr", delay_s=0):
+    async def time_of_reply(count):
+        await anyio.sleep(delay_s)
+        assert int(await getattr(client, command)("a")) == count + (command == "incr")
         return monotonic()
 
+    await derive_limits(servers)
     lags_s = []
     for ports in hosts_of_primary(servers):
         _, replica = primary_and_replica(servers)
-        count = await client.incr("a")
+        count = int((await ask(primary_and_replica(servers)[0], b"INCR a"))[1:])
+        await client.get("a")
         async with servers.partitioned(ports), servers.clients_silenced(ports):
-            ready_at, served_at = await together(
-                partial(time_of_first_write, replica), partial(time_of_increment, count)
-            )
-        lags_s.append(served_at - ready_at)
+            late_at = monotonic() + delay_s + SUSPECT_AFTER_S + TICK_S
+            ready_at, served_at = await together(partial(time_of_first_write, replica), partial(time_of_reply, count))
+        lags_s.append(served_at - max(ready_at, late_at))
         servers.restore()
+        await anyio.sleep(1)
     assert max(lags_s) < LAG_MAX_S
 
 
-@pytest.mark.trivet_cluster(sync=True, down_after_ms=300)
+@pytest.mark.trivet_cluster(sync=True, down_after_ms=2000)
 async def test_a_host_of_a_cluster_vanishes(shell, trivet_cluster):
     async with connect(shell, trivet_cluster) as client:
         await check_lag(trivet_cluster, client)
 
 
-@pytest.mark.trivet_sentinels(sync=True, down_after_ms=300)
-async def test_a_host_with_a_sentinel_vanishes(shell, trivet_sentinels):
+@pytest.mark.parametrize(("command", "delay_s"), [("incr", 0), ("get", 0), ("incr", 0.2)])
+@pytest.mark.trivet_sentinels(sync=True, down_after_ms=2000)
+async def test_a_host_with_a_sentinel_vanishes(shell, trivet_sentinels, command, delay_s):
     async with connect(shell, trivet_sentinels) as client:
-        await check_lag(trivet_sentinels, client)
+        await check_lag(trivet_sentinels, client, command, delay_s)
 
 
-@pytest.mark.trivet_sentinels(sync=True, down_after_ms=300, proxy=True)
+@pytest.mark.trivet_sentinels(sync=True, down_after_ms=2000, proxy=True)
 async def test_a_host_behind_the_proxy_vanishes(shell, trivet_sentinels):
     async with shell.Client.from_url(trivet_sentinels.proxy_url) as client:
         await check_lag(trivet_sentinels, client)
 
 
 @pytest.mark.parametrize(("late_s", "searches_max"), [(0.2, 0), (0.5, 12), (2, 40)])
-@pytest.mark.trivet_cluster(sync=True, down_after_ms=300)
+@pytest.mark.trivet_cluster(sync=True)
 async def test_a_primary_that_is_only_slow_keeps_its_client(shell, trivet_cluster, late_s, searches_max):
     events = []
     async with connect(shell, trivet_cluster, on_event=events.append) as client:
