@@ -70,7 +70,7 @@ _FORBIDDEN: Final[dict[EpochCause, int]] = {
     EpochCause.DEFENCE: _REPLICA,
     # The target of an atomic move claims its slots. The caller excludes an export with an older reserved epoch.
     EpochCause.IMPORT: _REPLICA | _UNCONFIRMED,
-    # The source outdates the epoch that the target has reserved. Other primaries or the members confirm it first.
+    # The source outdates the epoch that the target has reserved. The other primaries confirm it first.
     EpochCause.FAILED_EXPORT: _REPLICA,
     # Slots were on their way to this shard, and have no owner.
     EpochCause.ABANDONED_SLOTS: _REPLICA | _HANDING_OVER | _UNCONFIRMED | _UNHEARD | _NOT_NAMED,

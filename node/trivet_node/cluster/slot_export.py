@@ -369,10 +369,12 @@ class Export:
 class Discard:
     """A request to delete the copies of keys (key_moves.py). `export` is its connection, and moves no slots."""
 
-    def __init__(self, export: Export, named_id: str) -> None:
+    def __init__(self, export: Export, named_id: str, known_number: int) -> None:
         self.export: Export = export
         # The target as the migrating slots name it. The connection goes to the primary of its shard.
         self.named_id: str = named_id
+        # Keys of later attempts wait for the next request: the members confirm this node only for earlier ones.
+        self.known_number: int = known_number
         # The number of the FENCE, 0 until it is sent, and its keys with their databases.
         self.number: int = 0
         self.keys: list[tuple[int, bytes]] = []

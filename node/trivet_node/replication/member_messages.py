@@ -18,6 +18,8 @@ from trivet_wire.config_text import to_text
 from trivet_wire.replies import encode_command
 
 NO_QUESTION: Final = -1
+# A primary asks its members at least once in this time.
+IDLE_MS: Final = 1000
 
 # The status of a member. It has stored the offset, and goes on storing.
 MEMBER: Final = b"MEMBER"
@@ -41,6 +43,8 @@ class Question:
         self.lease_ms: int = lease_ms
         # The primary asks again within this time. 0: its last promise still holds.
         self.next_ms: int = next_ms
+        # On the member: it has told the primary that it lives, but cannot answer yet.
+        self.is_deferred: bool = False
 
     def include(self, earlier: "Question") -> None:
         """Let the answer to this question also serve an earlier one."""

@@ -25,6 +25,7 @@ from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.persistence.aux_fields import earlier_ids, last_write
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
+from trivet_node.replication import member_messages
 from trivet_node.replication.handshake import (
     FULL_RESYNC,
     KEEP_DATA,
@@ -79,8 +80,6 @@ _RESYNC_WAIT_MAX_S: Final = 3600
 # Each attempt to set data aside costs the primary a snapshot, too.
 _DISK_WAIT_MAX_S: Final = 60.0
 
-# A primary asks its synchronous replicas something at least once in this time.
-_QUESTION_PERIOD_MS: Final = 1000
 _CUT_PROBE_S: Final = 0.5
 
 _ARRIVED: Final = declare_step("full synchronization: the replica has received the snapshot, and has not loaded it")
@@ -224,7 +223,7 @@ class PrimaryLink(PrimaryLinkControl):
         if link.state != CONNECTED:
             return 0.0 if link.state in (CONNECTING, HANDSHAKE) else _CUT_PROBE_S
         chosen_ms = [each.down_after_ms for each in self.server.synchronous.voting.reports() if not each.derives_limits]
-        end_ms = link.contact_ms() + _QUESTION_PERIOD_MS + max([_QUESTION_PERIOD_MS, *chosen_ms])
+        end_ms = link.contact_ms() + member_messages.IDLE_MS + max([member_messages.IDLE_MS, *chosen_ms])
         return (end_ms - self.server.stopwatch.clock.monotonic_ms()) / MS_PER_S
 
     async def _host_answers(self, port: int) -> bool:

@@ -14,7 +14,7 @@ from trivet_sentinel.machine.state import Port
 
 pytestmark = pytest.mark.long
 
-# Shorter than down-after-milliseconds, and longer than a probe and a lease together.
+# Shorter than down-after-milliseconds, and longer than a probe and a vote together.
 BRIEFLY_MS = DOWN_AFTER_MS * 3 // 4
 DECIDED = "sync: a node knows a new configuration"
 

@@ -149,7 +149,7 @@ RULES = {
     ),
     "compare": Rule(scenarios.replaced_primary_that_reaches_the_sentinels, InSyncSet, "_learn", propose_again),
     "members only": Rule(scenarios.promotion_of_a_removed_replica, InSyncSet, "is_member", returning(True)),
-    # The node goes on granting leases, so it can never serve.
+    # The node goes on granting leases, so it can never serve. Without a lease, its new role ends the link at once.
     "fence": Rule(
         scenarios.promotion_beside_a_connected_primary,
         LocalMember,

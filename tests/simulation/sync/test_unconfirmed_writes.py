@@ -253,8 +253,6 @@ def test_a_promotion_that_takes_longer_than_the_age_of_receipts_keeps_them(simul
     stage = Stage(simulate(Deployment(settings={"receipts-max-age": 2})))
     session, _ = pipeline(stage.system, stage.primary, ("RECEIPTS", "OPEN"), ("INCR", "n"))
     stage.isolate(stage.primary)
-    # The lease ends, so the replica serves as soon as it has saved the decision.
-    stage.run(15 * REPLY_MS)
     stage.ask(stage.replica, "REPLICAOF", "NO", "ONE")
     stage.reach(stage.replica, "sync: a node asks a sentinel to accept its proposal")
     stage.replica.storage.sync_ms = 2500

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, Stage, leads
+from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, SLOT, Stage, leads
 from tests.simulation.sync.timing import CLUSTER, PAIR, Caller, begin, block, ms_until
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_node.server.synchronous.machine.voting import Voting
@@ -74,6 +74,17 @@ def test_a_busy_member_and_one_with_a_slow_disk_stay(simulate) -> None:
     stage.call(stage.replica, "SCRIPT", "KILL")
     stage.replica.storage.sync_ms = 2000
     stage.run(3 * REACTION_MS)
+    assert not stage.has_logged(REMOVED)
+
+
+def test_a_member_that_saves_a_ledger_on_a_slow_disk_stays(simulate) -> None:
+    stage = begin(simulate, CLUSTER)
+    use(stage)
+    stage.replica.storage.sync_ms = 2000
+    stage.run(500)
+    for step in (("MIGRATING", stage.system.shards[1][0].state.myself.id), ("STABLE",)):
+        stage.ask(stage.primary, "CLUSTER", "SETSLOT", SLOT + 1, *step)
+        stage.run(8000)
     assert not stage.has_logged(REMOVED)
 
 

@@ -18,7 +18,8 @@ from trivet_wire.replies import encode_command
 from trivet_wire.units import MS_PER_S
 
 _PERIOD_MS: Final = 1000
-_ABSENCE_MS: Final = 3000
+# If the periodic work has not run for this long, the process was stopped.
+_STOPPED_MS: Final = 3000
 
 
 def tick(server: Server) -> None:
@@ -36,7 +37,7 @@ def tick(server: Server) -> None:
         send_acknowledgement(server, link)
     if now_ms - replication.last_cron_ms < _PERIOD_MS:
         return
-    if now_ms - replication.last_cron_ms > _ABSENCE_MS:
+    if now_ms - replication.last_cron_ms > _STOPPED_MS:
         _excuse_member_links(server, now_ms)
     replication.last_cron_ms = now_ms
     if link is not None:

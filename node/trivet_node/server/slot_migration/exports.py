@@ -121,11 +121,12 @@ def handle_reply(server: Server, export: Export, reply: bytes) -> bool:
     if has_moved and machine is not None:
         server.reach(_CLAIM_REPORTED)
         slot_migration.accept_target(machine.state, export.migration, export.epoch)
-    is_back = export.is_inquiry and export.state == FAILED
-    if is_back and machine is not None and slot_ledger.is_confirmed(server, machine.state):
-        slot_migration.take_back(machine.state, 0)
+    if export.is_inquiry and export.state == FAILED and machine is not None:
+        # Other nodes may have heard a claim that the target's shard has not kept. claims.py outdates it.
+        table = machine.state.table
+        table.contested_epoch = max(table.contested_epoch, machine.state.myself.config_epoch)
     _apply_changes(server)
-    return has_moved or is_back
+    return has_moved
 
 
 def snapshot_started(server: Server, export: Export) -> None:

@@ -88,7 +88,7 @@ def tick(server: Server, state: ClusterState) -> None:
         migration = Migration(state.myself.id, [], state.myself.id, target.id, now_ms)
         export = Export(migration, credentials, server.propagated_commands)
         export.become_inquiry(now_ms)
-        server.key_discard = Discard(export, named_id)
+        server.key_discard = Discard(export, named_id, moves.number)
         server.drivers.slot_migration.start(export)
 
 
@@ -103,11 +103,12 @@ def next_request(server: Server, state: ClusterState, sent: Discard) -> bytes:
     """Return the request to discard keys, encoded; empty if it was sent, or must wait."""
     if sent.number != 0 or not _is_primary_for_certain(server, state):
         return b""
-    if state.table.ledger and not server.held_replies.is_confirmed("discard", (sent, state.key_moves.number)):
+    if state.table.ledger and not server.held_replies.is_confirmed("discard", sent):
         return b""
     slots = {slot for slot, target in state.table.migrating.items() if target.id == sent.named_id}
-    doubted = [entries for slot, entries in state.key_moves.doubted.items() if slot in slots]
-    sent.keys = list(islice(chain.from_iterable(doubted), _KEYS_AT_ONCE))
+    doubted = [entries.items() for slot, entries in state.key_moves.doubted.items() if slot in slots]
+    keys = (key for key, number in chain.from_iterable(doubted) if number <= sent.known_number)
+    sent.keys = list(islice(keys, _KEYS_AT_ONCE))
     arguments = _new_fence(server, state)
     sent.number = state.key_moves.number
     state.key_moves.is_discarding = True

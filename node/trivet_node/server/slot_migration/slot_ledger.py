@@ -6,9 +6,7 @@ Both the append-only file and nodes.conf are synced in the background, so caller
 from typing import Final
 
 from trivet_node.cluster.effects import SaveConfig
-from trivet_node.cluster.epochs import greatest_epoch
 from trivet_node.cluster.slot_ledger import missing_agreements, parse_ledger, present_text, replace
-from trivet_node.cluster.state import ClusterState
 from trivet_node.persistence.aof import HANG_MS
 from trivet_node.server.persistence import aof
 from trivet_node.server.state import Server
@@ -70,8 +68,3 @@ def is_replicated(server: Server) -> bool:
     """Return whether all members have saved the present ledger. True without synchronous replication."""
     held = server.held_replies
     return not held.is_on or (update(server) and held.is_serving and held.acknowledgements.have_answered(0))
-
-
-def is_confirmed(server: Server, state: ClusterState) -> bool:
-    """Return whether this node may outdate all epochs that it knows: none is that of a successor in its shard."""
-    return server.held_replies.is_on and server.held_replies.is_confirmed("epoch", greatest_epoch(state))

@@ -54,7 +54,7 @@ def serve(server: Server, awaited: list[str], timeout_ms: int) -> None:
 
 
 def suspend(server: Server, reason: str) -> None:
-    """Run no commands on data, and give up the leases. They get an error with `reason`; if it is empty, they wait."""
+    """Run no commands on data. They get an error with `reason`; if it is empty, they wait."""
     held = server.held_replies
     if held.is_on and not held.is_serving and held.reason == reason:
         return

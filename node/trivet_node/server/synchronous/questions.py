@@ -42,8 +42,9 @@ def ask_if_due(server: Server) -> None:
 def schedule_heartbeat(server: Server) -> None:
     """Let a tick come when the next heartbeat is due, because clients that wait cause no burst."""
     held = server.held_replies
-    if held.acknowledgements.is_in_use(held.now_ms):
-        server.drivers.cron.tick_by(held.acknowledgements.heartbeat_due_ms())
+    due_ms = held.acknowledgements.heartbeat_due_ms()
+    if held.acknowledgements.is_in_use(held.now_ms) and due_ms > server.monotonic_ms:
+        server.drivers.cron.tick_by(due_ms)
 
 
 def receive_acknowledgement(server: Server, replica: Replica, message: Acknowledgement) -> None:
@@ -98,20 +99,20 @@ def acknowledge(server: Server, link: PrimaryLinkState) -> None:
     """Tell the primary how far the file has come. Only the answer to a question with a ledger waits for the disk."""
     client, question = link.client, link.question
     status = FAILED if server.aof.write_error() else MEMBER
-    if question is not None and question.ledger and not slot_ledger.save(server, question.ledger):
-        if slot_ledger.is_slow(server):
-            # The primary asks again.
-            status = SAVING
-        else:
-            question = None
+    is_deferred = question is not None and question.ledger != "" and not slot_ledger.save(server, question.ledger)
     offset = server.aof.stored_offset(server.replication.history.offset)
     if client is None or offset < 0 or server.replication.divergence:
         return
-    if question is None and (status == FAILED or offset <= link.stored_offset):
+    has_news = status == MEMBER and offset > link.stored_offset
+    if not has_news and (question is None or (is_deferred and question.is_deferred)):
         return
-    if status != SAVING:
-        link.stored_offset = max(link.stored_offset, offset)
-    if question is not None:
+    link.stored_offset = max(link.stored_offset, offset)
+    if question is not None and is_deferred:
+        # The primary hears at once that this node lives. It may count the node as late only if the save is stuck.
+        is_saving = not question.is_deferred and slot_ledger.is_slow(server)
+        question.is_deferred = True
+        status, question = (SAVING, question) if is_saving else (status, None)
+    else:
         link.question = None
     client.reply.raw(_answer(server, link, status, question))
     server.mark_pending(client)

@@ -16,16 +16,15 @@ Times are monotonic milliseconds.
 
 from typing import Final, final
 
-from trivet_node.replication.member_messages import MEMBER, NO_QUESTION, SAVING, Acknowledgement, Question
+from trivet_node.replication.member_messages import IDLE_MS, MEMBER, NO_QUESTION, SAVING, Acknowledgement, Question
 from trivet_node.replication.replicas import Replica
 from trivet_wire.silence import FLOOR_MS, SilenceLimit
 
 # No member of any release grants a longer one.
 LEASE_MAX_MS: Final = 250
 _LEASE_USED_PERCENT: Final = 90
+# The time between two heartbeats, until the shard has not been used for IDLE_MS.
 _HEARTBEAT_MS: Final = 50
-# For this long after its last use, a shard has quick heartbeats. From then on, it is the time between two of them.
-_IDLE_MS: Final = 1000
 # The number of a question is the time at which it was asked, with this many more bits to tell questions apart.
 _COUNT_BITS: Final = 10
 # A member is slow if replies wait for it during half of such a period. One stall counts for at most a second.
@@ -42,7 +41,7 @@ class LocalMember:
         self.name: str = ""
         self.granted_until_ms: int = 0
         # The time within which the primary has promised its next question.
-        self.heartbeat_ms: int = _IDLE_MS
+        self.heartbeat_ms: int = IDLE_MS
         self._alerted_ms: int = -FLOOR_MS
 
     def acknowledge_as(self, name: str) -> None:
@@ -51,6 +50,7 @@ class LocalMember:
     def fence(self) -> None:
         """Acknowledge nothing more, and answer no more questions."""
         self.name = ""
+        self.heartbeat_ms = IDLE_MS
 
     def answer(self, offset: int, status: bytes, question: Question | None, now_ms: int) -> Acknowledgement:
         assert self.name, "fence: a fenced node answers nothing"
@@ -71,7 +71,7 @@ class LocalMember:
         self.granted_until_ms = 0
 
     def is_primary_in_use(self) -> bool:
-        return self.heartbeat_ms < _IDLE_MS
+        return self.heartbeat_ms < IDLE_MS
 
     def alert_due_ms(self, heard_ms: int) -> int:
         """Return when to tell the voters that the primary is silent, if it has last sent something at `heard_ms`."""
@@ -224,12 +224,12 @@ class Acknowledgements:
             progress.excuse(absent_ms, now_ms)
 
     def note_use(self, now_ms: int) -> None:
-        self._used_until_ms = now_ms + _IDLE_MS
+        self._used_until_ms = now_ms + IDLE_MS
         if self._promised_ms > _HEARTBEAT_MS:
             self._promised_ms = 0
 
     def is_in_use(self, now_ms: int) -> bool:
-        return (now_ms < self._used_until_ms or self._promised_ms < _IDLE_MS) and len(self.progress) != 0
+        return (now_ms < self._used_until_ms or self._promised_ms < IDLE_MS) and len(self.progress) != 0
 
     def want_answers(self, question: int) -> None:
         """Have a question asked that has at least this number."""
@@ -251,7 +251,7 @@ class Acknowledgements:
             progress.expect_answer(now_ms)
         if not is_heartbeat:
             return Question(self.asked)
-        self._heartbeat_ms, self._promised_ms = now_ms, _HEARTBEAT_MS if now_ms < self._used_until_ms else _IDLE_MS
+        self._heartbeat_ms, self._promised_ms = now_ms, _HEARTBEAT_MS if now_ms < self._used_until_ms else IDLE_MS
         return Question(self.asked, "", lease_ms, self._promised_ms)
 
     def has_ledger(self, name: str) -> bool:

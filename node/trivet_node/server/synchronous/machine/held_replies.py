@@ -146,6 +146,8 @@ class HeldReplies:
             self.is_serving = True
             self._mark = (_LATER_WRITE, -1)
             self.acknowledgements.begin_anew()
+            for batch in (*self._reads, *self._batches):
+                batch.was_serving = True
             # The members may lack what this node had before it began to serve.
             self.recent.note(None)
             self._changes.report()
@@ -163,6 +165,10 @@ class HeldReplies:
         question = self._decisions[topic][1]
         acknowledgements.want_answers(question)
         return self.is_serving and acknowledgements.have_answered(question)
+
+    def withdraw(self, topic: str) -> None:
+        """Let the next is_confirmed() ask again, whatever its facts are."""
+        self._decisions.pop(topic, None)
 
     def note_use(self) -> None:
         self.acknowledgements.note_use(self.now_ms)
@@ -379,7 +385,7 @@ class HeldReplies:
         batch.question, batch.later_offset = self._question, self._later_offset
         if write <= self._stored_write:
             batch.stored_ms = self.now_ms
-        if offset < batch.later_offset and not self.may_read:
+        if offset < batch.later_offset:
             self.acknowledgements.want_answers(batch.question)
         self.note_use()
         queue.append(batch)

@@ -154,8 +154,20 @@ def test_a_decision_needs_a_question_after_its_facts(primary):
     assert not primary.held.is_confirmed("epoch", 2)
     primary.receive(primary.member, primary.ask())
     assert primary.held.is_confirmed("epoch", 2)
-    primary.held.suspend("")
+    primary.held.withdraw("epoch")
     assert not primary.held.is_confirmed("epoch", 2)
+
+
+def test_replies_keep_their_order_through_two_suspensions(primary):
+    primary.held.suspend("")
+    primary.end_burst()
+    primary.held.hold(primary.node.connect().client, b"of another client", shows_only_stored=True)
+    primary.serve()
+    primary.read(b"first")
+    primary.held.hold(primary.client, b"second")
+    primary.held.suspend("")
+    primary.answer(primary.member)
+    assert primary.released() == [b"first", b"second"]
 
 
 def test_a_lease_counts_only_if_the_setting_asks_for_it(primary):
