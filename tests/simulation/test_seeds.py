@@ -129,6 +129,11 @@ def test_seeds_draw_each_shipped_configuration():
     assert {plan_of(seed).shape.shipped for seed in range(2000)} == {None, *SHIPPED}
 
 
+def test_synchronous_seeds_run_with_derived_and_with_chosen_limits():
+    shapes = [plan.shape for plan in map(plan_of, range(200)) if plan.shape.mode == "sync"]
+    assert 0.3 < sum(shape.configuration.shape.derives_limits for shape in shapes) / len(shapes) < 0.7
+
+
 @pytest.mark.long
 def test_simulated_servers_run_with_the_settings_of_production():
     wanted = {

@@ -7,9 +7,11 @@ from click.testing import CliRunner
 from trivet_deploy.cli.drill import drill
 from trivet_deploy.cli.run import run
 from trivet_deploy.cli.server_options import ServerChoice
-from trivet_deploy.cli.up import up
+from trivet_deploy.cli.up import _new_shape, up
 from trivet_deploy.drills.targets.kinds import TARGETS, TargetKind
+from trivet_deploy.model.settings import Configuration, Purpose
 from trivet_deploy.testing.group_spec import GroupSpec
+from trivet_wire.addresses import Address
 
 
 def layout_of(line):
@@ -27,6 +29,23 @@ def test_all_three_commands_read_the_same_line_alike():
     layout = expected.applied_to(GroupSpec())
     assert attrs.astuple(layout, recurse=False)[1:] == ("trivet", True, True, "p", 7, {"hz": "5"}, False, None, False)
     assert layout.shape.down_after_ms == 300
+
+
+@pytest.mark.parametrize(
+    ("line", "value"),
+    [
+        ("up", "auto:2000"),
+        ("up --no-cluster --proxy", "auto:1000"),
+        ("up --down-after-ms 2000", "2000"),
+        ("run --cluster --sync", "1000"),
+        ("drill --sync", "1000"),
+    ],
+)
+def test_only_up_derives_limits_and_only_without_a_chosen_time(line, value):
+    name, *words = line.split()
+    shape = _new_shape(up.make_context(name, words).params) if name == "up" else layout_of(line).shape
+    lines = Configuration(shape, Purpose.LOCAL).sentinel_lines("m", Address("a", 1))
+    assert ("sentinel", "down-after-milliseconds", "m", value) in lines
 
 
 @pytest.mark.parametrize(

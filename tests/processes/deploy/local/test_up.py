@@ -250,6 +250,7 @@ def test_options_that_change_the_cluster_need_a_fresh_one(place: Place) -> None:
     refused = started(place.up("--replicas", "2"))
     assert refused.returncode == 1
     assert "there is a cluster already, whose --replicas is 1, not 2. --fresh replaces it" in refused.stderr
+    assert "whose --down-after-ms is auto:2000, not 2000" in started(place.up("--down-after-ms", "2000")).stderr
     refused = started(place.up("--set", "maxclients=600", "--password", "x", "--bind", HOST))
     assert refused.returncode == 1
     assert "--password and --set cannot change while the cluster runs: end it with `trivet down`" in refused.stderr
