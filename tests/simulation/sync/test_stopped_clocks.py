@@ -4,7 +4,8 @@ import pytest
 
 from tests.simulation.operating import demand
 from tests.simulation.sync import scenarios
-from tests.simulation.sync.stage import REACTION_MS, SLOT, WITH_LEASES, Stage, cluster, leads
+from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, SLOT, WITH_LEASES, Stage, cluster, leads
+from trivet_deploy.internal.selftest.load.workloads import WORKLOADS
 from trivet_deploy.internal.selftest.rules import watch_rules
 from trivet_deploy.internal.selftest.seeds import faults
 from trivet_deploy.internal.selftest.seeds.plan import Fault, SeedPlan
@@ -37,6 +38,25 @@ def test_with_leases_the_fault_of_the_seeds_finds_one_too():
         run_plan(SeedPlan(0, WITH_LEASES, ["log", "register"], (each,), 500, 0, duration_ms=500)) for each in freezes
     )
     assert any(each.kind in ("old data", "lost write", "not linearizable") for each in outcomes)
+
+
+@pytest.mark.parametrize(("jump_ms", "is_known"), [(3000, True), (86_400_000, False)])
+def test_only_a_jump_past_the_age_of_sessions_leaves_an_outcome_unknown(simulate, jump_ms, is_known):
+    stage = Stage(simulate(Deployment()))
+    replica = stage.replica
+    stage.load.send(stage.primary, WORKLOADS["log"], SLOT, is_write=True, in_session=True)
+    stage.run(REPLY_MS)
+    repair = stage.cut([stage.load.machine], stage.system.nodes)
+    write = stage.load.send(stage.primary, WORKLOADS["log"], SLOT, is_write=True, in_session=True)
+    stage.primary.lose_power()
+    stage.expect(lambda: leads(replica), "the failover")
+    stage.run(REACTION_MS / 4)
+    replica.clock.jump(jump_ms)
+    stage.run(REACTION_MS / 4)
+    repair()
+    stage.expect(lambda: write.error, "the end of the request")
+    assert ("has not run" in write.error) == is_known
+    stage.check()
 
 
 def freeze_at(stage, step, node):

@@ -21,6 +21,8 @@ class MachineClock:
     def __init__(self, scheduler: Scheduler) -> None:
         self.offset_ms = 0
         self.rate = 1.0
+        # The sum of all calls of jump().
+        self.jumped_ms = 0
         self._scheduler = scheduler
         # A moment of the simulation, and the time that had passed on this machine until then.
         self._since_us = self._passed_us = 0
@@ -47,6 +49,7 @@ class MachineClock:
         """Set both clocks forward."""
         self._scheduler.replan(self, lambda rest_us: max(0, rest_us - int(duration_ms * US_PER_MS / self.rate)))
         self._passed_us += duration_ms * US_PER_MS
+        self.jumped_ms += duration_ms
 
     def boot(self) -> None:
         """Let the monotonic clock begin again."""

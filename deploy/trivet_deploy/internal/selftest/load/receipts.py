@@ -18,6 +18,7 @@ from trivet_deploy.servers.simulated_host.servers import SimulatedNode
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.host.tasks import TooSlowError
 from trivet_wire.reply_reader import reply_reader
+from trivet_wire.units import MS_PER_S
 
 # The two endings of a request whose reply was lost.
 RECOVERED: Final = "reply from a receipt"
@@ -36,6 +37,8 @@ class SessionLink(Link):
 
     sessions: "SessionLinks"
     history: History
+    # How far each node's clocks had jumped when the session began.
+    jumped_ms: dict[Machine, int]
     id = b""
     patience_s = 0.0
     _sent = _acknowledged = 0
@@ -102,9 +105,17 @@ class SessionLink(Link):
             return answer
 
     def _unknown(self, cause: str) -> Exception:
-        if self.sessions.is_promised(self.history):
+        if self.sessions.is_promised(self.history) and not self._is_too_old():
             self.node.world.fail(BrokenRule(f"unknown outcome: a request to {self.node} may have run, as {cause}"))
         return ConnectionError(cause)
+
+    def _is_too_old(self) -> bool:
+        """Return whether a node's clock has jumped past `receipts-max-age`. That node may end the session."""
+        return any(
+            node.clock.jumped_ms - self.jumped_ms.get(node, 0) >= node.server.config.receipts_max_age * MS_PER_S
+            for node in self.sessions.system.nodes
+            if node.has_run
+        )
 
 
 class SessionLinks(Links):
@@ -128,6 +139,7 @@ class SessionLinks(Links):
     async def connect(self, node: SimulatedNode) -> Link:
         link = SessionLink(self.machine, node, await self.open_stream(node))
         link.sessions, link.history = self, self._history()
+        link.jumped_ms = {each: each.clock.jumped_ms for each in self.system.nodes}
         link.patience_s = self._random.choice(_PATIENCES_S)
         return link
 
