@@ -341,6 +341,12 @@ class PrimaryLinkControl:
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
+class HostProbeControl:
+    def start(self, name: str, port: int, limit_ms: int, answered: Callable[[], None]) -> None:
+        """Open a bare TCP connection in the background. Call `answered` if the host accepts or refuses it in time."""
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
 class ReplacedDataControl:
     """The files with data that this node has set aside. A host without a disk has none."""
 
@@ -449,6 +455,7 @@ class Drivers:
         self.cron: CronControl = CronControl()
         self.replaced_data: ReplacedDataControl = ReplacedDataControl()
         self.primary_link: PrimaryLinkControl = PrimaryLinkControl()
+        self.host_probes: HostProbeControl = HostProbeControl()
         self.in_sync: InSyncControl = InSyncControl()
         self.cluster_bus: ClusterBusControl = ClusterBusControl()
         self.migrate: MigrateControl = MigrateControl()

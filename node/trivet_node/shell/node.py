@@ -20,6 +20,7 @@ from trivet_node.shell.config import NodeConfig
 from trivet_node.shell.cron import Cron
 from trivet_node.shell.disk_worker import DiskWorker
 from trivet_node.shell.duty_tasks import BusTasks, run_cron
+from trivet_node.shell.host_probes import HostProbes
 from trivet_node.shell.in_sync import InSyncFile
 from trivet_node.shell.migrate import MigrateConnections
 from trivet_node.shell.primary_link import PrimaryLink
@@ -65,6 +66,7 @@ class Node:
         drivers.snapshots = self._snapshots = Snapshots(host, server, reactor, saver, tls)
         drivers.aof = self._aof = AofFiles(host, server, reactor, saver)
         drivers.primary_link = self._primary_link = PrimaryLink(host, engine, reactor, tls)
+        drivers.host_probes = self._host_probes = HostProbes(host, config)
         drivers.in_sync = InSyncFile(host, config, DiskWorker(host, reactor))
         drivers.migrate = self._migrate = MigrateConnections(host, tls)
         drivers.slot_migration = self._slot_migration = SlotMigrations(host, server, reactor, tls, background)
@@ -138,7 +140,7 @@ class Node:
             return True
         self.process.data_loaded()
         self._start_driver(nursery, partial(run_cron, self._host, self._cron))
-        for driver in (self._snapshots, self._aof, self._primary_link, self._slot_migration):
+        for driver in (self._snapshots, self._aof, self._primary_link, self._host_probes, self._slot_migration):
             self._start_driver(nursery, driver.run)
         if bus is not None and not serves_while_loading:
             self._start_driver(nursery, bus.run)

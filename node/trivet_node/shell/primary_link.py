@@ -43,6 +43,7 @@ from trivet_node.server.failover import failover, recovery, roles
 from trivet_node.server.replication import divergence, replaced_data, replica
 from trivet_node.server.replication.replaced_data import Loss
 from trivet_node.server.synchronous.handshake import new_handshake
+from trivet_node.shell.host_probes import host_answers
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.received_snapshot import ReceivedSnapshot
 from trivet_node.shell.replaced_data import ReplacedFiles
@@ -203,7 +204,7 @@ class PrimaryLink(PrimaryLinkControl):
                 await self._host.sleep(rest_s)
                 continue
             next_s = self._host.monotonic_s() + _CUT_PROBE_S
-            is_cut = not await self._host_answers(link.port)
+            is_cut = not await host_answers(self._host, self.server.config, self._primary_ip, link.port, _CUT_PROBE_S)
             if was_cut and not is_cut and self._rest_of_patience_s(link) <= 0:
                 break
             was_cut = is_cut
@@ -225,16 +226,6 @@ class PrimaryLink(PrimaryLinkControl):
         chosen_ms = [each.down_after_ms for each in self.server.synchronous.voting.reports() if not each.derives_limits]
         end_ms = link.contact_ms() + member_messages.IDLE_MS + max([member_messages.IDLE_MS, *chosen_ms])
         return (end_ms - self.server.stopwatch.clock.monotonic_ms()) / MS_PER_S
-
-    async def _host_answers(self, port: int) -> bool:
-        """Return whether the primary's kernel accepts or refuses a connection. It does so however busy the node is."""
-        with self._host.cancel_scope(_CUT_PROBE_S):
-            try:
-                (await self._host.connect(self._primary_ip, port, None, self.server.config.bind_source_addr)).close()
-            except OSError as error:
-                return isinstance(error, ConnectionRefusedError)
-            return True
-        return False
 
     async def _connect(self, link: PrimaryLinkState) -> None:
         """Try once to connect and synchronize. Wait after a failure; forever if the data can't be stored here."""

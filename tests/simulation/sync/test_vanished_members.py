@@ -39,7 +39,7 @@ def test_a_chosen_time_holds_for_a_member(simulate) -> None:
 def test_a_member_stays_through_a_cut_that_delays_no_client(simulate) -> None:
     stage = begin(simulate)
     end = stage.cut([stage.primary], [stage.replica])
-    stage.run(1500)
+    ms_until(stage, lambda: stage.primary.server.held_replies.longest_late_ms() > 3 * FLOOR_MS)
     end()
     stage.run(REACTION_MS)
     assert not stage.has_logged(REMOVED)
@@ -75,6 +75,15 @@ def test_a_busy_member_and_one_with_a_slow_disk_stay(simulate) -> None:
     stage.replica.storage.sync_ms = 2000
     stage.run(3 * REACTION_MS)
     assert not stage.has_logged(REMOVED)
+
+
+@pytest.mark.parametrize(("blocked_ms", "is_removed"), [(1500, False), (2500, True)])
+def test_a_blocked_member_whose_host_answers_gets_all_of_down_after(simulate, blocked_ms, is_removed) -> None:
+    stage = begin(simulate)
+    use(stage)
+    block(stage.replica, blocked_ms)
+    stage.run(blocked_ms + 100)
+    assert stage.has_logged(REMOVED) == is_removed
 
 
 def test_a_member_that_saves_a_ledger_on_a_slow_disk_stays(simulate) -> None:

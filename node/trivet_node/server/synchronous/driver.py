@@ -12,6 +12,7 @@ or runs a long script, the voting goes on, and all effects wait.
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, CLOSING, IN_TRANSACTION, SENTINEL, SILENT, Client
@@ -32,7 +33,7 @@ from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
 from trivet_node.server.synchronous import facts, output_commit, questions, state_file, timing
 from trivet_node.server.synchronous.machine import effects
 from trivet_node.server.synchronous.machine.effects import Action, Effect
-from trivet_node.server.synchronous.machine.in_sync_set import State, member_name
+from trivet_node.server.synchronous.machine.in_sync_set import NO_LIMIT_MS, State, member_name
 from trivet_node.server.synchronous.shard_claim import claim_shard
 from trivet_wire import errors
 from trivet_wire.addresses import host_and_port, parse_address
@@ -91,6 +92,7 @@ def tick(server: Server) -> None:
         advance(server)
     if server.held_replies.is_on:
         questions.schedule_heartbeat(server)
+        _probe_silent_members(server)
         if server.monotonic_ms >= server.synchronous.watermark_due_ms:
             report_watermark(server)
     elif server.local_member.name:
@@ -103,6 +105,18 @@ def report_watermark(server: Server) -> None:
     if timing.is_watermark_due(server) and (offset := server.held_replies.stored_write_end(history.last_write)) >= 0:
         server.synchronous.note_stored(offset, history.lineage(history.offset), server.monotonic_ms)
         _push_requests(server)
+
+
+def _probe_silent_members(server: Server) -> None:
+    """A member whose host answers is only blocked, as by a huge value. It must keep all of down-after."""
+    acknowledgements = server.held_replies.acknowledgements
+    for name in acknowledgements.awaited:
+        progress = acknowledgements.progress[name]
+        replica, limit_ms = progress.replica, progress.silence_limit.limit_ms(NO_LIMIT_MS)
+        is_due = limit_ms <= 3 * progress.silent_ms(server.monotonic_ms) < 3 * limit_ms
+        if replica is not None and is_due and server.synchronous.voting.derives_limits():
+            answered = partial(progress.note_life, server.monotonic_ms)
+            server.drivers.host_probes.start(replica.host(), replica.listening_port, limit_ms, answered)
 
 
 def _watch_primary(server: Server) -> None:

@@ -1,7 +1,5 @@
 """Collects what the machine of synchronous replication needs to know about the running node."""
 
-from typing import Final
-
 from trivet_node.cluster.nodes import FAIL, same_shard
 from trivet_node.cluster.slot_ledger import missing_agreements
 from trivet_node.persistence.aof import ON
@@ -13,9 +11,6 @@ from trivet_node.server.synchronous.machine.effects import NodeFacts
 from trivet_node.server.synchronous.machine.in_sync_set import NO_LIMIT_MS, Peer
 from trivet_wire.addresses import came_through_unix_socket, host_and_port, is_loopback
 from trivet_wire.record.messages import Member
-
-# A question travels behind the writes before it, and the member applies these first. This is a slow rate for both.
-_LINK_BYTES_PER_MS: Final = 10_000
 
 
 def collect(server: Server) -> NodeFacts:
@@ -38,6 +33,7 @@ def collect(server: Server) -> NodeFacts:
         successor=replication.failover.member if is_primary and replication.failover.state == IN_PROGRESS else "",
         waiting_ms=server.held_replies.waiting_ms(),
         is_stopping=server.shutdown.is_waiting(),
+        peers_age_ms=server.monotonic_ms - server.held_replies.now_ms,
     )
 
 
@@ -79,13 +75,12 @@ def _awaits_replicas(server: Server) -> bool:
 def _peer(server: Server, name: str, progress: Progress) -> Peer:
     node, _, data_id = name.partition(".")
     replica, now_ms = progress.replica, server.held_replies.now_ms
-    unstored_bytes = server.replication.history.offset - progress.offset
     address = "" if replica is None else host_and_port(replica.host(), replica.listening_port)
     return Peer(
         Member(node, data_id, address),
         late_ms=progress.late_ms(now_ms),
         silent_ms=progress.silent_ms(now_ms),
-        silence_limit_ms=progress.silence_limit.limit_ms(NO_LIMIT_MS) + unstored_bytes // _LINK_BYTES_PER_MS,
+        silence_limit_ms=progress.silence_limit.limit_ms(NO_LIMIT_MS),
         is_connected=replica is not None
         and replica.knows_who_leads
         and data_id != ""

@@ -8,8 +8,8 @@ lease      With its answer, a member can promise not to serve for some time, so 
            output. By default that time is 0. The primary counts it from its question, and uses only nine tenths of it.
            So the two clocks may differ a little in rate, but neither may stop.
 heartbeat  While clients use the shard, the primary also asks at short intervals, so that both ends soon notice silence.
-silent     A member is silent while it owes an answer and sends nothing. It is late while it owes an answer or stores no
-           writes, for example during a long command.
+silent     A member is silent while it owes an answer, and neither it nor its host shows life. It is late while it owes
+           an answer or stores no writes, for example during a long command.
 
 Times are monotonic milliseconds.
 """
@@ -108,6 +108,10 @@ class Progress:
         if self.silent_since_ms < 0:
             self.silent_since_ms = now_ms
 
+    def note_life(self, at_ms: int) -> None:
+        if self.silent_since_ms >= 0:
+            self.silent_since_ms = max(self.silent_since_ms, at_ms)
+
     def late_ms(self, now_ms: int) -> int:
         return 0 if self.late_since_ms < 0 else max(0, now_ms - self.late_since_ms)
 
@@ -124,8 +128,7 @@ class Progress:
         self._timed_from_ms = now_ms
         if self.late_since_ms >= 0:
             self.late_since_ms = min(now_ms, self.late_since_ms + absent_ms)
-        if self.silent_since_ms >= 0:
-            self.silent_since_ms = now_ms
+        self.note_life(now_ms)
 
     def count_delay(self, delay_ms: int, now_ms: int) -> None:
         """Record that output has waited long for this member, until now. Waits that overlap count once."""
@@ -192,12 +195,13 @@ class Acknowledgements:
         elif message.status == MEMBER or (message.status == SAVING and is_awaited):
             progress.late_since_ms = max(progress.late_since_ms, asked_ms)
         if message.status != SAVING and message.question > progress.answered:
+            if is_awaited and progress.answered >= self._first:
+                # The first answer may have waited for the ledger, and says nothing about the link.
+                progress.time_answer(asked_ms, now_ms)
             progress.answered, self.latest = message.question, progress
             lease_ms = min(lease_ms, message.lease_ms)
             if lease_ms != 0 and message.question >= self._first:
                 progress.lease_end_ms = max(progress.lease_end_ms, asked_ms + lease_ms * _LEASE_USED_PERCENT // 100)
-            if is_awaited:
-                progress.time_answer(asked_ms, now_ms)
 
     def _link(self, replica: Replica, now_ms: int) -> Progress:
         progress = self.progress.get(replica.member)

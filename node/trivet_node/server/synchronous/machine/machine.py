@@ -42,6 +42,7 @@ from trivet_node.server.synchronous.machine.effects import (
 from trivet_node.server.synchronous.machine.handshake import HandshakeMessage
 from trivet_node.server.synchronous.machine.identity import Change, SavedState, Start, judge, new_member
 from trivet_node.server.synchronous.machine.in_sync_set import (
+    NO_LIMIT_MS,
     Facts,
     InSyncSet,
     State,
@@ -212,8 +213,9 @@ class SyncMachine:
         if in_sync.state is State.PROMOTING:
             return max(self._leases_end_ms(), node.now_ms + 1)
         left_ms = [_RECONNECT_POLL_MS for peer in node.peers if may_reconnect(peer)]
-        left_ms += [peer.silence_limit_ms - peer.silent_ms for peer in node.peers if peer.silent_ms != 0]
-        return min((node.now_ms + each for each in left_ms if each > 0), default=None)
+        silent = [peer for peer in node.peers if 0 < peer.silent_ms < peer.silence_limit_ms < NO_LIMIT_MS]
+        left_ms += [max(1, peer.silence_limit_ms - peer.silent_ms - node.peers_age_ms) for peer in silent]
+        return node.now_ms + min(left_ms) if left_ms else None
 
     def _leases_end_ms(self) -> int:
         return max(self._node.granted_until_ms, self._earlier_leases_end_ms)
