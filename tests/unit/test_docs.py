@@ -131,7 +131,7 @@ def test_named_sources_exist(page, sources):
 def test_named_commands_and_flags_exist(page):
     subcommands = "|".join(trivet.list_commands(click.Context(trivet)))
     # After another program, such as `docker run`, "trivet" can also be the name of an image or a namespace.
-    call = re.compile(rf"(?:^(?:\w+=\S* )*(?:\S*bin/)?trivet | trivet (?=(?:{subcommands})\b))(.+)")
+    call = re.compile(rf"(?:^(?:\w+=\S* )*(?:\S*bin/)?trivet | trivet (?=(?:{subcommands})(?![\w-])))(.+)")
     found = [match for command in commands(page) if (match := call.search(command))]
     assert [(match[0], word) for match in found if (word := unknown_word(match[1].split()))] == []
 
