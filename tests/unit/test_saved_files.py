@@ -279,9 +279,9 @@ def saved_and_restarted(path: Path, password: str | None = None) -> Sentinel:
 def test_a_sentinel_follows_an_included_file_that_has_only_stated_a_default(tmp_path: Path) -> None:
     path, more = tmp_path / "sentinel.conf", tmp_path / "more.conf"
     path.write_text(f"sentinel monitor m 127.0.0.1 1 1\n{config_line('include', more)}")
-    for time_ms in (30_000, 5000):
-        more.write_text(f"sentinel down-after-milliseconds m {time_ms}")
-        assert saved_and_restarted(path).groups["m"].settings.down_after_ms == time_ms
+    for value in ("auto:30000", "5000"):
+        more.write_text(f"sentinel down-after-milliseconds m {value}")
+        assert saved_and_restarted(path).groups["m"].settings.down_after == value
 
 
 def test_a_sentinel_saves_an_option_below_the_included_file_that_sets_it(tmp_path: Path) -> None:

@@ -61,7 +61,7 @@ cluster-databases cluster-forget-failed-after cluster-isolation-timeout cluster-
 cluster-slot-stats-enabled huge-pages lua-memory-limit replica-recovery-wait replica-replaced-files
 aof-history-max-size aof-history-seconds receipts-max-age receipts-max-memory receipts-max-sessions
 replication-mode availability-zone host-id search-default-dialect search-timeout rdb-short-back-lengths
-enable-test-clock test-clock-offset-ms
+enable-test-clock test-clock-offset-ms replica-lease-milliseconds
 """
 # Redis does not use them in a sentinel either, or they change nothing that its clients notice.
 UNUSED: Final = frozenset([*_UNUSED_NAMES.split(), *NO_EFFECT_REASONS])
