@@ -14,7 +14,7 @@ from trivet_node.commands.streams.delivery import Delivery
 from trivet_node.replication.role import Role
 from trivet_node.server import checks, cluster, output
 from trivet_node.server.failover import handover, promotion, recovery
-from trivet_node.server.slot_migration import fencing, imports
+from trivet_node.server.slot_migration import imports
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous.machine.in_sync_set import InSyncSet
 from trivet_node.shell.reactor import Reactor
@@ -95,14 +95,6 @@ class Mend:
 
 
 MENDS = {
-    "a late RESTORE": Mend(
-        fencing,
-        "request",
-        returning(b""),
-        # The old value overwrites a newer one, or brings back what was deleted or popped.
-        ("lost write", "not linearizable", "popped twice"),
-        ("sync", "shards", "isolate at key move: MIGRATE is about to send the keys"),
-    ),
     "CLIENT REPLY OFF": Mend(Client, "omit_reply", returning(None), "lost write", ("sync", "silent", "isolate")),
     "active too early": Mend(
         InSyncSet,

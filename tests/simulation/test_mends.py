@@ -14,7 +14,6 @@ EMPTY_PRIMARY = MENDS["an empty primary without a cluster"]
 # A search can take minutes, so it starts at a seed that has failed before. If that one passes now, the search goes on.
 KNOWN_SEEDS = {
     "active too early": 40504,
-    "a late RESTORE": 1007405,
     "CLIENT REPLY OFF": 583,
     "readers on a former primary": 3308,
     "expired data": 145,

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.simulation.mends import returning
 from tests.simulation.operating import demand
 from tests.simulation.sync import scenarios
 from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, SLOT, WITH_LEASES, Stage, cluster, leads
@@ -12,6 +13,7 @@ from trivet_deploy.internal.selftest.seeds.plan import Fault, SeedPlan
 from trivet_deploy.internal.selftest.seeds.run import run_plan
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT
+from trivet_node.server.slot_migration import fencing
 
 pytestmark = pytest.mark.long
 
@@ -160,9 +162,8 @@ def test_a_move_key_by_key_with_a_frozen_primary(simulate, shard, step):
     go_on_after_failover(stage, frozen, repair)
 
 
-def test_a_late_key_of_an_earlier_process_overwrites_nothing(simulate):
+def deliver_a_late_key(stage):
     """The source restarts while its MIGRATE is under way, and its time of day is set back meanwhile."""
-    stage = Stage(simulate(Deployment(shards=2, appendfsync="always")))
     (source, _), (target, _) = stage.system.shards
     open_slot(stage)
     # COPY sends no FENCE, so the target does not know whose connection this is.
@@ -183,3 +184,15 @@ def test_a_late_key_of_an_earlier_process_overwrites_nothing(simulate):
     deliver(b"".join(piece for piece in late if isinstance(piece, bytes)))
     stage.run(100)
     stage.check()
+
+
+def test_a_late_key_of_an_earlier_process_overwrites_nothing(simulate):
+    deliver_a_late_key(Stage(simulate(Deployment(shards=2, appendfsync="always"))))
+
+
+@pytest.mark.interpreted
+def test_without_a_fence_it_overwrites_a_write_and_the_checks_find_that(simulate, monkeypatch):
+    stage = Stage(simulate(Deployment(shards=2, appendfsync="always")))
+    monkeypatch.setattr(fencing, "request", returning(b""))
+    with pytest.raises(AssertionError, match="lost write"):
+        deliver_a_late_key(stage)
