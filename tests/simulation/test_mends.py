@@ -13,12 +13,12 @@ pytestmark = [pytest.mark.interpreted, pytest.mark.long]
 EMPTY_PRIMARY = MENDS["an empty primary without a cluster"]
 # A search can take minutes, so it starts at a seed that has failed before. If that one passes now, the search goes on.
 KNOWN_SEEDS = {
-    "active too early": 40504,
+    "active too early": 84449,
     "CLIENT REPLY OFF": 583,
     "readers on a former primary": 3308,
     "expired data": 145,
     "a torn script": 20,
-    "WATCH on a moved slot": 38,
+    "WATCH on a moved slot": 44,
     "consumer groups": 11,
     "the stream before replies": 9,
     "a replica of another shard": 14301,
@@ -30,7 +30,7 @@ KNOWN_SEEDS = {
     "a slow copy after a restart": 4002,
     "SENTINEL FAILOVER during FAILOVER": 18759,
     "a full disk without sentinels": 1362,
-    "a move to a distant shard": 3357,
+    "a move to a distant shard": 4650,
     "a replica that has missed the successor": 960,
 }
 
