@@ -36,10 +36,15 @@ def test_the_demo_heals_and_says_so() -> None:
 
 
 def test_by_default_no_operation_fails_and_the_count_is_exact() -> None:
-    done = run_demo()
-    assert "+switch-master" in done.stdout
-    assert re.search(r"operations that failed +0\n", done.stdout), done.stdout
-    assert re.search(r"increments that the counters show +(\d{3,}) of \1\n", done.stdout), done.stdout
+    increments = 0
+    # The load lasts a fixed time, so a busy machine needs more than one run for this many.
+    while increments < 100:
+        done = run_demo()
+        assert "+switch-master" in done.stdout
+        assert re.search(r"operations that failed +0\n", done.stdout), done.stdout
+        counted = re.search(r"increments that the counters show +([1-9]\d*) of \1\n", done.stdout)
+        assert counted is not None, done.stdout
+        increments += int(counted[1])
 
 
 def lines_without_numbers(picture):
