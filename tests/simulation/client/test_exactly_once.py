@@ -23,7 +23,8 @@ from trivet_deploy import LocalCluster, LocalSentinels
 
 SHORT_STEPS = [step for step in STEPS if step is not long_pipeline]
 KINDS = ["lost_reply", "lost_request", "pause", "kill", "partition", "lag", "failover"]
-SEEDS = 10
+# Any change shifts all runs. If one in four fails without a rule, so many miss that once in a million changes.
+SEEDS = 50
 
 
 async def under_chaos(shell, servers, kinds=None):
