@@ -8,6 +8,7 @@ row show that the link has become slower.
 from typing import Final, final
 
 FLOOR_MS: Final = 250
+NO_LIMIT_MS: Final = 1 << 40
 _FACTOR: Final = 3
 # An answer counts for one to two such periods.
 _PERIOD_MS: Final = 30_000
@@ -41,7 +42,7 @@ class SilenceLimit:
             self._longest_ms = max(self._longest_ms, delay_ms)
         self._was_late = is_late
 
-    def limit_ms(self, max_ms: int) -> int:
+    def limit_ms(self, max_ms: int = NO_LIMIT_MS) -> int:
         """Return at most `max_ms`, which is also the limit before the first answer."""
         usual_ms = max(self._longest_ms, self._longest_before_ms)
         return max_ms if usual_ms < 0 else min(max_ms, FLOOR_MS + _FACTOR * usual_ms)

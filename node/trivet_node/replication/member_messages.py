@@ -43,12 +43,6 @@ class Question:
         self.lease_ms: int = lease_ms
         # The primary asks again within this time. 0: its last promise still holds.
         self.next_ms: int = next_ms
-        # On the member: it has told the primary that it lives, but cannot answer yet.
-        self.is_deferred: bool = False
-
-    def include(self, earlier: "Question") -> None:
-        """Let the answer to this question also serve an earlier one."""
-        self.lease_ms, self.next_ms = self.lease_ms or earlier.lease_ms, self.next_ms or earlier.next_ms
 
     def encode(self) -> bytes:
         words = [b"REPLCONF", b"LEASE", b"%d" % self.number]

@@ -50,6 +50,8 @@ class PrimaryLinkState:
         # The last offset that this node has acknowledged as a member, or -1, and the question that it has to answer.
         self.stored_offset: int = -1
         self.question: Question | None = None
+        # Whether this node has told the primary that it lives, but cannot answer that question yet.
+        self.is_answer_deferred: bool = False
         # What has arrived during a long command, and follows `_received`. The scanner has parsed both.
         self.early: list[bytes] = []
         self._scanner: RequestParser | None = None

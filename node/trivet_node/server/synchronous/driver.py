@@ -33,7 +33,7 @@ from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
 from trivet_node.server.synchronous import facts, output_commit, questions, state_file, timing
 from trivet_node.server.synchronous.machine import effects
 from trivet_node.server.synchronous.machine.effects import Action, Effect
-from trivet_node.server.synchronous.machine.in_sync_set import NO_LIMIT_MS, State, member_name
+from trivet_node.server.synchronous.machine.in_sync_set import State, member_name
 from trivet_node.server.synchronous.shard_claim import claim_shard
 from trivet_wire import errors
 from trivet_wire.addresses import host_and_port, parse_address
@@ -108,14 +108,12 @@ def report_watermark(server: Server) -> None:
 
 
 def _probe_silent_members(server: Server) -> None:
-    """A member whose host answers is only blocked, as by a huge value. It must keep all of down-after."""
-    acknowledgements = server.held_replies.acknowledgements
+    acknowledgements, now_ms = server.held_replies.acknowledgements, server.monotonic_ms
     for name in acknowledgements.awaited:
         progress = acknowledgements.progress[name]
-        replica, limit_ms = progress.replica, progress.silence_limit.limit_ms(NO_LIMIT_MS)
-        is_due = limit_ms <= 3 * progress.silent_ms(server.monotonic_ms) < 3 * limit_ms
-        if replica is not None and is_due and server.synchronous.voting.derives_limits():
-            answered = partial(progress.note_life, server.monotonic_ms)
+        replica, limit_ms = progress.replica, progress.probe_limit_ms(now_ms)
+        if replica is not None and limit_ms != 0 and server.synchronous.voting.derives_limits():
+            answered = partial(progress.note_life, now_ms)
             server.drivers.host_probes.start(replica.host(), replica.listening_port, limit_ms, answered)
 
 
@@ -161,8 +159,8 @@ def receive_farewell(server: Server, farewell: Farewell) -> None:
     """Handle the last message of the primary at the other end of the link, which has stopped serving."""
     in_sync = server.synchronous.in_sync
     if in_sync.has_source():
-        # If this node waited for their end after its vote, the former primary would already send its clients away,
-        # and no node would take their writes.
+        # If this node waited for the end of its leases after its vote, the former primary would already send its
+        # clients away, and no node would take their writes.
         server.local_member.forget_leases()
         if farewell is Farewell.HANDS_OVER and in_sync.may_acknowledge():
             in_sync.request_promotion()

@@ -8,9 +8,10 @@ from trivet_node.server.failover import recovery
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous.machine.acknowledgements import Progress
 from trivet_node.server.synchronous.machine.effects import NodeFacts
-from trivet_node.server.synchronous.machine.in_sync_set import NO_LIMIT_MS, Peer
+from trivet_node.server.synchronous.machine.in_sync_set import Peer
 from trivet_wire.addresses import came_through_unix_socket, host_and_port, is_loopback
 from trivet_wire.record.messages import Member
+from trivet_wire.silence import NO_LIMIT_MS
 
 
 def collect(server: Server) -> NodeFacts:
@@ -33,7 +34,7 @@ def collect(server: Server) -> NodeFacts:
         successor=replication.failover.member if is_primary and replication.failover.state == IN_PROGRESS else "",
         waiting_ms=server.held_replies.waiting_ms(),
         is_stopping=server.shutdown.is_waiting(),
-        peers_age_ms=server.monotonic_ms - server.held_replies.now_ms,
+        peers_seen_ms=server.held_replies.now_ms,
     )
 
 
@@ -80,7 +81,9 @@ def _peer(server: Server, name: str, progress: Progress) -> Peer:
         Member(node, data_id, address),
         late_ms=progress.late_ms(now_ms),
         silent_ms=progress.silent_ms(now_ms),
-        silence_limit_ms=progress.silence_limit.limit_ms(NO_LIMIT_MS),
+        silence_limit_ms=progress.silence_limit.limit_ms()
+        if server.synchronous.voting.derives_limits()
+        else NO_LIMIT_MS,
         is_connected=replica is not None
         and replica.knows_who_leads
         and data_id != ""

@@ -88,11 +88,13 @@ def receive_question(server: Server, client: Client, question: Question | None) 
         feed_stream(server, link.take_applied(), link.has_write)
     link.set_applied(client.parser.consumed())
     link.take_applied()
-    if question is not None and link.question is not None:
-        question.include(link.question)
-    link.question = question
-    if question is not None and question.ledger:
-        slot_ledger.save(server, question.ledger)
+    link.question, link.is_answer_deferred = question, False
+    if question is not None:
+        member = server.local_member
+        if member.expect_question(question.next_ms):
+            server.drivers.cron.tick_by(member.alert_due_ms(server.monotonic_ms))
+        if question.ledger:
+            slot_ledger.save(server, question.ledger)
 
 
 def acknowledge(server: Server, link: PrimaryLinkState) -> None:
@@ -104,13 +106,13 @@ def acknowledge(server: Server, link: PrimaryLinkState) -> None:
     if client is None or offset < 0 or server.replication.divergence:
         return
     has_news = status == MEMBER and offset > link.stored_offset
-    if not has_news and (question is None or (is_deferred and question.is_deferred)):
+    if not has_news and (question is None or (is_deferred and link.is_answer_deferred)):
         return
     link.stored_offset = max(link.stored_offset, offset)
     if question is not None and is_deferred:
         # The primary hears at once that this node lives. It may count the node as late only if the save is stuck.
-        is_saving = not question.is_deferred and slot_ledger.is_slow(server)
-        question.is_deferred = True
+        is_saving = not link.is_answer_deferred and slot_ledger.is_slow(server)
+        link.is_answer_deferred = True
         status, question = (SAVING, question) if is_saving else (status, None)
     else:
         link.question = None
@@ -138,9 +140,5 @@ def answer_while_busy(server: Server, link: PrimaryLinkState, data: bytes, statu
 
 
 def _answer(server: Server, link: PrimaryLinkState, status: bytes, question: Question | None) -> bytes:
-    member = server.local_member
-    heartbeat_ms, now_ms = member.heartbeat_ms, server.stopwatch.clock.monotonic_ms()
-    message = member.answer(link.stored_offset, status, question, now_ms)
-    if member.heartbeat_ms < heartbeat_ms:
-        server.drivers.cron.tick_by(member.alert_due_ms(now_ms))
-    return message.encode()
+    now_ms = server.stopwatch.clock.monotonic_ms()
+    return server.local_member.answer(link.stored_offset, status, question, now_ms).encode()

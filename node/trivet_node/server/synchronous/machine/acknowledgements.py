@@ -57,7 +57,6 @@ class LocalMember:
         message = Acknowledgement(max(0, offset), status, self.name)
         if question is not None:
             message.question = question.number
-            self.heartbeat_ms = question.next_ms or self.heartbeat_ms
             if question.lease_ms != 0 and status != SAVING:
                 message.lease_ms = min(question.lease_ms, LEASE_MAX_MS)
                 self.grant_lease(now_ms, message.lease_ms)
@@ -69,6 +68,11 @@ class LocalMember:
     def forget_leases(self) -> None:
         """Call this only if the primary has given them up. To serve again, it needs new ones: see begin_anew()."""
         self.granted_until_ms = 0
+
+    def expect_question(self, next_ms: int) -> bool:
+        """Take the promise of a question. Return whether the next one is due sooner than before."""
+        before_ms, self.heartbeat_ms = self.heartbeat_ms, next_ms or self.heartbeat_ms
+        return self.heartbeat_ms < before_ms
 
     def is_primary_in_use(self) -> bool:
         return self.heartbeat_ms < IDLE_MS
@@ -117,6 +121,14 @@ class Progress:
 
     def silent_ms(self, now_ms: int) -> int:
         return 0 if self.silent_since_ms < 0 else max(0, now_ms - self.silent_since_ms)
+
+    def probe_limit_ms(self, now_ms: int) -> int:
+        """Return for how long to probe the member's host now; 0 outside the last two thirds of the limit of silence.
+
+        A member whose host answers is only blocked, as by a huge value. It must keep all of down-after.
+        """
+        limit_ms = self.silence_limit.limit_ms()
+        return limit_ms if limit_ms <= 3 * self.silent_ms(now_ms) < 3 * limit_ms else 0
 
     def time_answer(self, asked_ms: int, now_ms: int) -> None:
         if asked_ms >= self._timed_from_ms:
@@ -246,17 +258,16 @@ class Acknowledgements:
         return self._heartbeat_ms + self._promised_ms
 
     def take_question(self, lease_ms: int, now_ms: int) -> Question | None:
-        """Return the question that is due, without a ledger. Only a heartbeat asks for a lease of `lease_ms`."""
+        """Return the question that is due, without a ledger."""
         is_heartbeat = now_ms >= self.heartbeat_due_ms()
         if not is_heartbeat and (self._wanted <= self.asked or not self.progress):
             return None
         self.asked = max(now_ms << _COUNT_BITS, self.asked + 1)
         for progress in self.progress.values():
             progress.expect_answer(now_ms)
-        if not is_heartbeat:
-            return Question(self.asked)
-        self._heartbeat_ms, self._promised_ms = now_ms, _HEARTBEAT_MS if now_ms < self._used_until_ms else IDLE_MS
-        return Question(self.asked, "", lease_ms, self._promised_ms)
+        if is_heartbeat:
+            self._heartbeat_ms, self._promised_ms = now_ms, _HEARTBEAT_MS if now_ms < self._used_until_ms else IDLE_MS
+        return Question(self.asked, "", lease_ms, self._promised_ms if is_heartbeat else 0)
 
     def has_ledger(self, name: str) -> bool:
         """Return whether a member has answered since begin_anew(), and so has saved the ledger."""

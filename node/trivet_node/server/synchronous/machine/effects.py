@@ -32,8 +32,8 @@ class NodeFacts:
     # For how long the oldest output has been held.
     waiting_ms: int = 0
     is_stopping: bool = False
-    # The age of the times in `peers`. They are from the last burst, because an answer may wait in a socket since.
-    peers_age_ms: int = 0
+    # When `peers` were true: at the last burst, because an answer may wait in a socket since.
+    peers_seen_ms: int = 0
 
 
 class Action(Enum):

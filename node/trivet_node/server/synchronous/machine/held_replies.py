@@ -56,17 +56,17 @@ class Publication:
 class _Batch:
     """The held output of one burst: `chunks[i]` is for `clients[i]`."""
 
-    def __init__(self, write: i64, offset: int, made_ms: int, absent_ms: int, was_serving: bool) -> None:
+    def __init__(self, write: i64, offset: int, question: int, later_offset: int, held: "HeldReplies") -> None:
         self.write: i64 = write
         self.offset: int = offset
-        self.made_ms: int = made_ms
         # The first question and the first offset that the members get after this output was made.
-        self.question: int = 0
-        self.later_offset: int = 0
+        self.question: int = question
+        self.later_offset: int = later_offset
+        self.made_ms: int = held.now_ms
+        self.absent_ms: int = held.absent_ms
+        self.was_serving: bool = held.is_serving or not held.is_on
         # Since when this node's own files have the write; -1 before. Only a wait after that is due to a member.
         self.stored_ms: int = -1
-        self.absent_ms: int = absent_ms
-        self.was_serving: bool = was_serving
         self.clients: list[Client] = []
         self.chunks: list[bytes] = []
         self.publications: list[Publication] = []
@@ -90,8 +90,9 @@ class HeldReplies:
         # Why a suspended node refuses commands; empty if they wait.
         self.reason: str = ""
         self.held_bytes: i64 = 0
-        # The time of the last advance().
+        # The time of the last advance(), and the sum of the times in which this node did not run.
         self.now_ms: int = 0
+        self.absent_ms: int = 0
         # Statistics: for how long all bursts have waited, their number, and the clients that got no reply.
         self.waited_ms: int = 0
         self.waits: int = 0
@@ -106,7 +107,6 @@ class HeldReplies:
         self._publications: list[Publication] = []
         self.released_publications: list[Publication] = []
         self._timeout_ms: int = _TIMEOUT_MS
-        self._absent_ms: int = 0
         # The position that new output needs; what this node has stored; the end of what clients may have seen.
         self._write: i64 = 0
         self._offset: int = 0
@@ -309,7 +309,7 @@ class HeldReplies:
         waiting_ms = 0
         for queue in (self._reads, self._batches):
             if queue:
-                waiting_ms = max(waiting_ms, self.now_ms - queue[0].made_ms - (self._absent_ms - queue[0].absent_ms))
+                waiting_ms = max(waiting_ms, self.now_ms - queue[0].made_ms - (self.absent_ms - queue[0].absent_ms))
         return waiting_ms
 
     def has_timed_out(self) -> bool:
@@ -381,8 +381,7 @@ class HeldReplies:
         return self._newest_reads
 
     def _add_batch(self, queue: deque[_Batch], write: i64, offset: int) -> _Batch:
-        batch = _Batch(write, offset, self.now_ms, self._absent_ms, self.is_serving or not self.is_on)
-        batch.question, batch.later_offset = self._question, self._later_offset
+        batch = _Batch(write, offset, self._question, self._later_offset, self)
         if write <= self._stored_write:
             batch.stored_ms = self.now_ms
         if offset < batch.later_offset:
@@ -402,7 +401,7 @@ class HeldReplies:
         absent_ms = now_ms - self.now_ms - _ABSENCE_MS
         self.now_ms = now_ms
         if absent_ms > 0:
-            self._absent_ms += absent_ms
+            self.absent_ms += absent_ms
             self.acknowledgements.excuse(absent_ms, now_ms)
 
     def _blame_latest_member(self) -> None:

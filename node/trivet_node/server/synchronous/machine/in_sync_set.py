@@ -22,6 +22,7 @@ from typing import Final
 import attrs
 
 from trivet_wire.record.messages import Member, Record, version_of
+from trivet_wire.silence import NO_LIMIT_MS
 
 # A member whose connection has closed is removed after this time, or after down-after if that is shorter.
 _RECONNECT_MS: Final = 500
@@ -34,7 +35,6 @@ _REJOIN_MS: Final = 2000
 # The target of a handover is silent because the primary has closed its connection, so down-after does not apply. It
 # has this time to win its vote, and then its removal aborts the handover. Sentinels wait for five seconds.
 _HANDOVER_MS: Final = 3000
-NO_LIMIT_MS: Final = 1 << 40
 
 
 class State(Enum):
@@ -55,7 +55,7 @@ class Peer:
     """A replica that has acknowledged to this primary, or that it waits for."""
 
     member: Member
-    # See acknowledgements.py. The limit follows from how long its answers usually take.
+    # See acknowledgements.py. The limit follows from how long its answers usually take, unless a user has chosen one.
     late_ms: int = 0
     is_connected: bool = True
     has_disconnected: bool = False
@@ -89,8 +89,6 @@ class Facts:
     # For how long the oldest output has been held, and min-replicas-to-write.
     waiting_ms: int = 0
     min_replicas: int = 0
-    # No user has chosen down-after, so the limits of the peers apply too.
-    derives_limits: bool = False
 
 
 class InSyncSet:
@@ -315,11 +313,11 @@ def has_returned(member: Member) -> bool:
 
 def _keeps_up(peer: Peer, facts: Facts) -> bool:
     is_late = peer.late_ms >= min(facts.down_after_ms // 2, _KEEP_UP_MS)
-    return peer.is_connected and not is_late and not _has_vanished(peer, facts)
+    return peer.is_connected and not is_late and not _has_vanished(peer)
 
 
-def _has_vanished(peer: Peer, facts: Facts) -> bool:
-    return facts.derives_limits and peer.silent_ms >= peer.silence_limit_ms
+def _has_vanished(peer: Peer) -> bool:
+    return peer.silent_ms >= peer.silence_limit_ms
 
 
 def may_reconnect(peer: Peer) -> bool:
@@ -332,6 +330,6 @@ def _is_silent(peer: Peer, facts: Facts, decided: Record) -> bool:
     if peer.late_ms >= facts.down_after_ms or (peer.has_disconnected and not may_reconnect(peer)):
         return True
     # An idle shard keeps its members. With too few of them, the clients would get errors instead of late replies.
-    gone = [one.member for one in facts.peers if one.has_disconnected or _has_vanished(one, facts)]
+    gone = [one.member for one in facts.peers if one.has_disconnected or _has_vanished(one)]
     left = sum(one.member in decided.members and one.member not in gone for one in facts.peers)
     return peer.member in gone and facts.waiting_ms >= _REPLY_WAIT_MS and left >= facts.min_replicas

@@ -42,7 +42,6 @@ from trivet_node.server.synchronous.machine.effects import (
 from trivet_node.server.synchronous.machine.handshake import HandshakeMessage
 from trivet_node.server.synchronous.machine.identity import Change, SavedState, Start, judge, new_member
 from trivet_node.server.synchronous.machine.in_sync_set import (
-    NO_LIMIT_MS,
     Facts,
     InSyncSet,
     State,
@@ -54,6 +53,7 @@ from trivet_node.server.synchronous.machine.voting import Voting
 from trivet_wire.host.steps import declare_step
 from trivet_wire.lineage import Lineage
 from trivet_wire.record.messages import Member, Record, Watermark, members_of, version_of
+from trivet_wire.silence import NO_LIMIT_MS
 
 # While a member may connect again, the primary checks this often whether replies wait for it.
 _RECONNECT_POLL_MS: Final = 10
@@ -212,10 +212,10 @@ class SyncMachine:
             return None
         if in_sync.state is State.PROMOTING:
             return max(self._leases_end_ms(), node.now_ms + 1)
-        left_ms = [_RECONNECT_POLL_MS for peer in node.peers if may_reconnect(peer)]
         silent = [peer for peer in node.peers if 0 < peer.silent_ms < peer.silence_limit_ms < NO_LIMIT_MS]
-        left_ms += [max(1, peer.silence_limit_ms - peer.silent_ms - node.peers_age_ms) for peer in silent]
-        return node.now_ms + min(left_ms) if left_ms else None
+        due_ms = [max(node.now_ms + 1, node.peers_seen_ms + one.silence_limit_ms - one.silent_ms) for one in silent]
+        due_ms += [node.now_ms + _RECONNECT_POLL_MS for peer in node.peers if may_reconnect(peer)]
+        return min(due_ms, default=None)
 
     def _leases_end_ms(self) -> int:
         return max(self._node.granted_until_ms, self._earlier_leases_end_ms)
@@ -417,7 +417,6 @@ class SyncMachine:
             now_ms=node.now_ms,
             waiting_ms=node.waiting_ms,
             min_replicas=node.min_replicas,
-            derives_limits=voting.derives_limits(),
         )
 
     def _first_obstacle(self, node: NodeFacts) -> str:
