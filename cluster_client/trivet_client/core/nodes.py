@@ -400,7 +400,8 @@ class Nodes:
     def use_topology(self, topology: Topology, now: float) -> None:
         """Give up the servers that have failed or left: at once if they are slow, else after a moment.
 
-        A primary that was just replaced is also given up if it is slow. Sentinels still list it, as a replica.
+        Sentinels still list a primary that was just replaced, as a replica. It is also given up if it is slow, unless
+        its writes have no receipts: it may live, and then only its reply tells their outcome.
         """
         alive = topology.addresses - topology.failed
         for node in map(self.at, sorted(alive)):
@@ -410,7 +411,8 @@ class Nodes:
                 node.is_primary, node.replaced_at = not node.is_primary, now if node.is_primary else -math.inf
             if has_left := node.is_listed and node.address not in alive:
                 node.left_at = min(node.left_at, now)
-            if (has_left or now - node.replaced_at < _LEAVING_S) and node.is_slow(now):
+            has_receipts = self.options.retry_lost == "auto" and not node.sessions.are_refused
+            if (has_left or (has_receipts and now - node.replaced_at < _LEAVING_S)) and node.is_slow(now):
                 node.close(ConnectionError("the node has failed"))
 
     def tick(self, now: float) -> float:

@@ -150,7 +150,7 @@ def defend(state: ClusterState) -> bool:
     if not has_rival:
         return False
     take_epoch(state, EpochCause.DEFENCE, max(epoch, greatest_epoch(state)) + 1)
-    state.log("warning", f"Another node claims slots of this one: keeping them with epoch {state.myself.config_epoch}")
+    state.log("warning", f"Another node may claim slots of this one: keeping them in epoch {state.myself.config_epoch}")
     return True
 
 

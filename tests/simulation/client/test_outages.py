@@ -159,6 +159,18 @@ async def test_new_calls_wait_a_moment_for_the_redirections_of_a_replaced_primar
             assert await together(partial(client.incr, "a"), later) == [1, 2]
 
 
+@pytest.mark.trivet_cluster(sync=False)
+async def test_without_receipts_a_write_waits_for_the_redirection_of_a_slow_former_primary(shell, trivet_cluster):
+    async with connect(shell, trivet_cluster, connect_timeout_s=9) as client:
+        await client.set("a", 0)
+        primary, former = trivet_cluster.primary_of("a"), client.topology.owners[key_slot("a")].primary
+        trivet_cluster.failover("a")
+        await anyio.sleep(0.01)
+        await client.execute_on(former, "PING")
+        async with trivet_cluster.clients_slow(400, [primary]):
+            assert await client.incr("a") == 1
+
+
 async def test_reads_pass_the_writes_that_a_node_refuses(shell, trivet_server):
     async with connect(shell, trivet_server) as client:
         read = partial(after, 0.2, client.with_options(retry_timeout_s=0.05).exists, "a")

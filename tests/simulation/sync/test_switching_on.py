@@ -112,7 +112,7 @@ def test_no_slot_is_handed_over_while_the_sentinels_vote_on_the_first_configurat
     system.world.run(3 * DOWN_AFTER_MS)
     check_one_owner(system)
     assert not has_moved
-    assert not any(logged_at(node, "Another node claims slots") for node in system.nodes)
+    assert not any(logged_at(node, "Another node may claim slots") for node in system.nodes)
 
 
 @pytest.mark.release

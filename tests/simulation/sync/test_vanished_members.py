@@ -86,6 +86,16 @@ def test_a_blocked_member_whose_host_answers_gets_all_of_down_after(simulate, bl
     assert stage.has_logged(REMOVED) == is_removed
 
 
+def test_the_probe_of_a_blocked_member_needs_no_name_server(simulate) -> None:
+    stage = begin(simulate)
+    use(stage)
+    [link] = stage.primary.server.replication.replicas.connected
+    link.announced_host = "unknown.invalid"
+    block(stage.replica, 1000)
+    stage.run(1100)
+    assert not stage.has_logged(REMOVED)
+
+
 def test_a_member_that_saves_a_ledger_on_a_slow_disk_stays(simulate) -> None:
     stage = begin(simulate, CLUSTER)
     use(stage)

@@ -114,7 +114,8 @@ def _probe_silent_members(server: Server) -> None:
         replica, limit_ms = progress.replica, progress.probe_limit_ms(now_ms)
         if replica is not None and limit_ms != 0 and server.synchronous.voting.derives_limits():
             answered = partial(progress.note_life, now_ms)
-            server.drivers.host_probes.start(replica.host(), replica.listening_port, limit_ms, answered)
+            # An announced name would need a lookup, which can fail while the host works.
+            server.drivers.host_probes.start(replica.client.host(), replica.listening_port, limit_ms, answered)
 
 
 def _watch_primary(server: Server) -> None:
