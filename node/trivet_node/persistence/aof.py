@@ -147,7 +147,7 @@ class AofMachine:
         # Whether a write counts as stored only when it is on disk. flush() updates this.
         self.must_sync: bool = False
         # See require_syncs().
-        self._are_syncs_required: bool = False
+        self.are_syncs_required: bool = False
         # The last write whose replies have not waited for its fsync.
         self._unsynced_reply_write: i64 = 0
         # See request_sync().
@@ -170,10 +170,6 @@ class AofMachine:
         self._file: _OpenFile = _OpenFile()
         self._config: Config = config
         self._changes: Changes = changes
-
-    @property
-    def buffer_bytes(self) -> int:
-        return self.buffer.size_bytes
 
     @property
     def is_syncing(self) -> bool:
@@ -229,12 +225,9 @@ class AofMachine:
 
     def require_syncs(self, is_required: bool) -> bool:
         """Sync each write whatever the settings say, or cease to. Return whether all stored writes are on disk."""
-        self._are_syncs_required = is_required
+        self.are_syncs_required = is_required
         self._set_must_sync(self.must_sync or is_required)
         return is_required and self.has_synced(self._unsynced_reply_write)
-
-    def are_syncs_required(self) -> bool:
-        return self._are_syncs_required
 
     def _set_must_sync(self, must_sync: bool) -> None:
         if not self.must_sync:
@@ -318,9 +311,6 @@ class AofMachine:
     def end_times(self) -> None:
         self.is_timed = False
 
-    def lacks_time(self) -> bool:
-        return self.buffer.lacks_time()
-
     def stamp(self, now_ms: i64) -> None:
         """Put the time before the entries that were appended since the last call."""
         self.buffer.stamp(b"" if now_ms == self.stamped_ms else TIME_LINE % int(now_ms))
@@ -343,7 +333,7 @@ class AofMachine:
         """
         policy = self._config.appendfsync
         is_paused = (is_saving or self.is_rewriting) and self._config.no_appendfsync_on_rewrite
-        self._set_must_sync(self._are_syncs_required or (policy == ALWAYS and not is_paused))
+        self._set_must_sync(self.are_syncs_required or (policy == ALWAYS and not is_paused))
         is_due = policy == EVERY_SECOND and not is_paused and now_ms - self.sync_began_ms >= MS_PER_S
         if self.is_switching:
             return self.continue_switch(now_ms)
@@ -358,7 +348,7 @@ class AofMachine:
     def is_collecting(self, now_ms: int) -> bool:
         """Return whether the buffer waits for its turn, and the replies to its writes wait with it."""
         is_waiting = self.must_sync and (self._sync is not None or self.sharing.must_wait(now_ms))
-        return self.buffer_bytes != 0 and (is_waiting or self.is_switching)
+        return self.buffer.size_bytes != 0 and (is_waiting or self.is_switching)
 
     def continue_switch(self, now_ms: int) -> list[AofEffect]:
         """The old file is synced first, so that no file is more complete than an earlier one."""
@@ -381,7 +371,7 @@ class AofMachine:
             return False
         file = self._file
         file.waits_since_ms = file.waits_since_ms or now_ms
-        if now_ms - file.waits_since_ms < _WAIT_MAX_MS and self.buffer_bytes < _WAIT_MAX_BYTES:
+        if now_ms - file.waits_since_ms < _WAIT_MAX_MS and self.buffer.size_bytes < _WAIT_MAX_BYTES:
             return True
         # An alert takes this count for a slow disk, which a full buffer alone does not show.
         if now_ms - self.sync_began_ms >= _WAIT_MAX_MS:
@@ -543,7 +533,7 @@ class AofMachine:
 
     def _written(self) -> list[AofEffect]:
         file = self._file
-        self.size_bytes += self.buffer_bytes
+        self.size_bytes += self.buffer.size_bytes
         self.next_write += 1
         self.sharing.written()
         self.buffer.clear()

@@ -369,6 +369,9 @@ class ReplacedDataControl:
 class InSyncControl:
     """The state file of synchronous replication."""
 
+    # A text that changes when the machine starts again; empty if the system has none.
+    boot_id: str = ""
+
     def load(self) -> str:
         """Return the text of the state file; empty if there is none."""
         raise NotImplementedError
@@ -383,10 +386,6 @@ class InSyncControl:
 
     def finish_store(self) -> None:
         """Block until the work of start_store() has ended, if there is any."""
-
-    def boot_id(self) -> str:
-        """Return a text that changes when the machine starts again; empty if the system has none."""
-        raise NotImplementedError
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)

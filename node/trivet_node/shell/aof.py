@@ -23,7 +23,7 @@ from trivet_node.server.persistence import aof
 from trivet_node.server.persistence.aof_loading import AofError
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import Server
-from trivet_node.server.synchronous import state_file
+from trivet_node.server.synchronous.machine.identity import SavedState, Start
 from trivet_node.shell.aof_checksums import Checksums, file_checksum, snapshot_checksum
 from trivet_node.shell.aof_history import HistoryFiles
 from trivet_node.shell.aof_loading import FileLoading, Repair
@@ -54,7 +54,6 @@ class AofFiles(AofControl):
         self._server = server
         self._reactor = reactor
         self._saver = saver
-        self.loaded = state_file.LoadedFiles()
         # See FileLoading. An operator's edit ends that.
         self.continues_empty_start = False
         self._checksums = Checksums()
@@ -86,29 +85,29 @@ class AofFiles(AofControl):
             if self._server.shutdown.state == FINISHED:
                 self._record_ending()
 
-    async def load(self) -> None:
-        """Load all files, if there are any, and set `loaded`. Raises AofError and OSError."""
+    async def load(self, start: Start) -> Start:
+        """Load all files, if there are any, and add what they show to `start`. Raises AofError and OSError."""
         self._open_folder()
         self._take_over_old_file()
         if not self._manifest.files():
-            return
+            return start
         await self._store_unsynced()
         delay = self._server.config.key_load_delay
         count = _SLOW_COUNT_PER_STEP if delay else _COUNT_PER_STEP
         server = self._server
-        loading = FileLoading(self._host, server, self._directory, self._manifest, self._permitted_repair())
+        loading = FileLoading(self._host, server, self._directory, self._manifest, self._permitted_repair(start.saved))
         for _ in loading.steps(count):
             await self._host.sleep(delay_s(delay, count))
         self._manifest, self._checksums, self._loaded_times = loading.manifest, loading.checksums, loading.times
         change = loading.manifest.change
         was_edited, was_repaired = change == EDITED, change not in (EDITED, b"")
-        self.loaded = state_file.LoadedFiles(True, was_edited, was_repaired, loading.was_torn, loading.point)
         server.replication.is_damaged = change == DAMAGED
         self.continues_empty_start = loading.continues_empty_start and not was_edited
         loading.times.is_changed |= was_edited or was_repaired
         if was_edited:
             result = "This replica copies its primary" if server.role.is_replica else "Replicas copy these data"
             server.log.warning(f"The append-only file was edited, so its offset does not count. {result} anew.")
+        return Start(start.saved, start.boot_id, True, loading.point, was_edited, was_repaired, loading.was_torn)
 
     async def _store_unsynced(self) -> None:
         """Write all commands to disk again that no clean stop has covered. Raises AofError.
@@ -141,10 +140,9 @@ class AofFiles(AofControl):
         """If the disk is full, try to delete some of the history."""
         return error.errno in (errno.ENOSPC, errno.EDQUOT) and self._generations.make_room()
 
-    def _permitted_repair(self) -> Repair:
+    def _permitted_repair(self, saved: SavedState) -> Repair:
         """A node cuts off damage by itself only if another node can have the rest."""
         server, cluster = self._server, self._server.cluster
-        saved = state_file.peek(server)
         # The only member can start as a replica, if `replicaof` is on its command line.
         if not server.config.aof_load_truncated or saved.member_nodes() == [saved.node_id]:
             return Repair.NONE
@@ -153,7 +151,7 @@ class AofFiles(AofControl):
         has_no_replica = cluster is not None and not cluster.state.replicas_of(cluster.state.myself)
         return Repair.NONE if has_no_replica or not server.config.replica_recovery_wait else Repair.TO_POINT
 
-    def finish_start(self) -> None:
+    def finish_start(self, start: Start) -> None:
         """Remove the manifest's comments, which have served their purpose, and resume the history. Raises OSError."""
         aof.record_point(self._server)
         manifest = self._manifest.copy()
@@ -163,7 +161,7 @@ class AofFiles(AofControl):
                 self._save(manifest)
             except OSError:
                 # An ending that was true stays true while the file grows, so a full disk need not fail the start.
-                if self.loaded.was_edited or self.loaded.was_repaired:
+                if start.was_edited or start.was_repaired:
                     raise
         self._generations.resume(self._loaded_times)
         aof.record_alive(self._server)

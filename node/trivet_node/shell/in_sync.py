@@ -13,7 +13,7 @@ class InSyncFile(InSyncControl):
         self._worker = worker
         self._disk = host.disk
         self._path = host.disk.absolute(state_file_name(config))
-        self._boot_id = host.boot_id()
+        self.boot_id = host.boot_id()
 
     def load(self) -> str:
         try:
@@ -29,9 +29,6 @@ class InSyncFile(InSyncControl):
 
     def finish_store(self) -> None:
         self._worker.finish()
-
-    def boot_id(self) -> str:
-        return self._boot_id
 
 
 def state_file_name(config: Config) -> str:

@@ -24,7 +24,6 @@ from trivet_node.persistence.rdb_format import OPCODE_AUX, RdbError
 from trivet_node.persistence.rdb_source import RdbSource
 from trivet_node.server.persistence.aof_loading import AofError
 from trivet_node.server.state import Server
-from trivet_node.server.synchronous import state_file
 from trivet_node.shell import backups
 from trivet_node.shell.disk_worker import DiskWorker, Work
 from trivet_node.shell.replaced_data import ReplacedFiles
@@ -64,7 +63,6 @@ class Found:
     # The note names this snapshot, or says that the append-only file has ended.
     is_own: bool = False
     has_ended: bool = False
-    # The rest matters only if there is a file and the snapshot is not the node's own.
     # backups.py shows that someone has replaced the snapshot.
     is_backup: bool = False
     # The snapshot began after the last change of the append-only file; or that file has commands from after it.
@@ -101,7 +99,7 @@ class NewerFile:
         self._is_on = False
         self._was_on = False
 
-    def is_snapshot(self) -> bool:
+    def is_snapshot(self, *, is_member: bool) -> bool:
         """Return whether the start must load the snapshot. Raises AofError if it must not go on, and OSError."""
         config, folder, snapshot = self._config, self._folder, self._snapshot()
         if config.appendonly and self._disk.claim_shared(folder.with_name(f"{folder.name}-{config.appendfilename}")):
@@ -110,7 +108,7 @@ class NewerFile:
                 f"Another node uses the append-only file {self._path('manifest')}. Set another dir or appenddirname."
             )
         self._note = self._read_note()
-        choice = choose(self._collect())
+        choice = choose(self._collect(is_member))
         if choice is Choice.REFUSE and config.appendonly:
             raise AofError(
                 f"{snapshot} is not the snapshot that this node has saved, and the append-only file in {folder} "
@@ -128,29 +126,24 @@ class NewerFile:
             self._end()
         return choice is Choice.SNAPSHOT
 
-    def _collect(self) -> Found:
+    def _collect(self, is_member: bool) -> Found:
         disk, note, files, snapshot = self._disk, self._note, self._files(), self._snapshot()
         commands = [path for path in files if ".base." not in path.name and disk.is_file(path)]
         written = [path for path in commands if disk.size(path)]
         # Nodes with different names for their files can share a directory.
         is_unused_file = bool(commands) and (note is None or self._place() in note.snapshots)
-        found = Found(
+        snapshot_s = self._changed_s([snapshot])
+        return Found(
             self._config.appendonly,
             has_file=bool(files) if self._config.appendonly else is_unused_file,
             has_snapshot=disk.is_file(snapshot),
             has_note=note is not None,
             is_own=self._is_own(),
             has_ended=note is not None and note.ended != "",
-        )
-        if not found.has_file or found.is_own:
-            return found
-        saved, snapshot_s = state_file.peek(self._server), self._changed_s([snapshot])
-        return attrs.evolve(
-            found,
             is_backup=backups.is_replaced(disk, snapshot),
             is_later=self._changed_s([*files, self._path("manifest")]) < min(snapshot_s, self._began_s()),
-            is_earlier=bool(written) and (not found.has_snapshot or self._changed_s(written) > snapshot_s),
-            is_member=saved.node_id in saved.member_nodes(),
+            is_earlier=bool(written) and (not disk.is_file(snapshot) or self._changed_s(written) > snapshot_s),
+            is_member=is_member,
         )
 
     def set_aside(self) -> None:

@@ -3,7 +3,9 @@
 from pathlib import Path
 from typing import Final
 
-from trivet_node.persistence.aux_fields import HistoryPoint, history_point
+import attrs
+
+from trivet_node.persistence.aux_fields import history_point
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.server.checks import set_check
@@ -17,7 +19,8 @@ from trivet_node.server.scripting.libraries import load_libraries
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
-from trivet_node.server.synchronous.state_file import LoadedFiles
+from trivet_node.server.synchronous import state_file
+from trivet_node.server.synchronous.machine.identity import Start
 from trivet_node.shell import backups
 from trivet_node.shell.aof import AofFiles
 from trivet_node.shell.foreign_keys import keep_foreign_keys
@@ -43,15 +46,16 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles, ne
     started_s = host.monotonic_s()
     reader = None
     try:
-        is_snapshot_newer = newer.is_snapshot()
+        start = _read_state_file(server)
+        is_snapshot_newer = newer.is_snapshot(is_member=start.saved.node_id in start.saved.member_nodes())
         if not is_snapshot_newer:
-            await aof.load()
-        if not aof.loaded.exist:
+            start = await aof.load(start)
+        if not start.has_files:
             reader = await _load_file(host, server, path)
         if server.config.appendonly:
             if is_snapshot_newer:
                 newer.set_aside()
-                await aof.load()
+                await aof.load(start)
             await aof.open(path)
     except AofError as error:
         server.log.warning(str(error))
@@ -66,10 +70,11 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles, ne
         return True
     set_check(server, CHECK_LOADING, False)
     server.snapshots.loaded(int(server.keyspace.dirty))
-    files = aof.loaded if reader is None else LoadedFiles(point=history_point(reader.aux_fields))
-    # A replica cannot continue an open slot migration: it needs a full synchronization.
-    point = None if server.slot_imports and server.replication.primary_link else files.point
-    if not _resume(server, point, files, aof) or not _finish_start(server, aof):
+    try:
+        _resume(server, start if reader is None else attrs.evolve(start, point=history_point(reader.aux_fields)), aof)
+    except OSError as error:
+        close_unchanged(server)
+        server.log.warning(f"Cannot record that the append-only file was edited or repaired: {error}. Exiting.")
         # Clients may be served once more before the process ends.
         set_check(server, CHECK_LOADING, True)
         return False
@@ -84,13 +89,14 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles, ne
     return True
 
 
-def _finish_start(server: Server, aof: AofFiles) -> bool:
+def _read_state_file(server: Server) -> Start:
     try:
-        aof.finish_start()
-    except OSError as error:
-        server.log.warning(f"Cannot record that the append-only file was edited or repaired: {error}. Exiting.")
-        return False
-    return True
+        return state_file.read(server)
+    except (OSError, ValueError) as error:
+        raise AofError(
+            f"Cannot start with the state file {state_file_name(server.config)}: {error}. If you delete it, this node "
+            "keeps its data, but is no member of the in-sync set."
+        ) from error
 
 
 def _guard_backup(host: Host, server: Server, path: Path, *, is_loaded: bool) -> None:
@@ -103,25 +109,19 @@ def _guard_backup(host: Host, server: Server, path: Path, *, is_loaded: bool) ->
         server.log.notice(f"{path} was not loaded, because the append-only file has all its writes")
 
 
-def _resume(server: Server, point: HistoryPoint | None, files: LoadedFiles, aof: AofFiles) -> bool:
-    """Take up replication with the loaded data. Return False if that fails."""
+def _resume(server: Server, start: Start, aof: AofFiles) -> None:
+    """Take up replication with the loaded data. Raises OSError."""
+    # A replica cannot continue an open slot migration: it needs a full synchronization.
+    point = None if server.slot_imports and server.replication.primary_link else start.point
     if point is not None and (not point.has_more or recovery.may_keep_torn_point(server)):
         roles.resume_history(server, point)
-    try:
-        has_record = synchronous.start(server, files)
-    except (OSError, ValueError) as error:
-        close_unchanged(server)
-        server.log.warning(
-            f"Cannot start with the state file {state_file_name(server.config)}: {error}. If you delete it, this node "
-            "keeps its data, but is no member of the in-sync set."
-        )
-        return False
+    has_record = synchronous.start(server, start)
     if point is not None and not has_record:
         # Also after a shutdown, because the files can be an older copy.
         recovery.begin(server, point if point.has_more else None)
-    elif point is None and not files.was_edited:
+    elif point is None and not start.was_edited:
         recovery.note_empty_start(server, aof.continues_empty_start)
-    return True
+    aof.finish_start(start)
 
 
 async def load_keys(host: Host, server: Server, reader: RdbReader) -> None:

@@ -44,7 +44,7 @@ def memory_info(server: Server) -> Fields:
         ("mem_clients_slaves", str(memory.replica_clients)),
         ("mem_clients_normal", str(memory.clients)),
         ("mem_cluster_links", str(memory.links)),
-        ("mem_aof_buffer", str(server.aof.buffer_bytes)),
+        ("mem_aof_buffer", str(server.aof.buffer.size_bytes)),
         ("mem_allocator", "pymalloc"),
         ("mem_overhead_db_hashtable_rehashing", "0"),
         ("active_defrag_running", "0"),

@@ -59,7 +59,7 @@ def _aof_fields(server: Server) -> Fields:
         ("aof_current_size", str(aof.size_bytes)),
         ("aof_base_size", str(aof.base_bytes)),
         ("aof_pending_rewrite", flag(aof.is_rewrite_scheduled())),
-        ("aof_buffer_length", str(aof.buffer_bytes)),
+        ("aof_buffer_length", str(aof.buffer.size_bytes)),
         ("aof_pending_bio_fsync", flag(aof.is_syncing)),
         ("aof_delayed_fsync", str(aof.delayed_syncs)),
     ]

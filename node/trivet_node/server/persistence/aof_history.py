@@ -68,7 +68,7 @@ def stamp(server: Server) -> None:
     # Inside a command, its effects are not in the buffer yet. And a deferred effect may still delete lost slots.
     if aof.history.may_have_new_state and server.call_depth == 0 and not server.deferred_effects:
         _append_changed_state(server)
-    if aof.lacks_time():
+    if aof.buffer.lacks_time():
         # The keyspace has the time at which the burst began, and a request may have been sent after that.
         aof.stamp(server.stopwatch.clock.updated_ms(server.keyspace.now_ms))
 

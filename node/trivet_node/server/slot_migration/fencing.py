@@ -39,14 +39,16 @@ def request(server: Server, key: bytes) -> bytes:
     state = None if server.cluster is None else server.cluster.state
     if state is None or not state.myself.is_primary() or key_slot(key) not in state.table.migrating:
         return b""
-    return encode_command([b"CLUSTER", b"SYNCSLOTS", b"FENCE", state.myself.id.encode(), *_new_fence(server, state)])
+    fence = _new_fence(server, state)
+    if state.is_saving:
+        server.drivers.cluster_bus.wait_for_save()
+    return encode_command([b"CLUSTER", b"SYNCSLOTS", b"FENCE", state.myself.id.encode(), *fence])
 
 
 def _new_fence(server: Server, state: ClusterState) -> list[bytes]:
+    """Return the epoch and the number of a FENCE, which may leave only when nodes.conf is saved."""
     if state.key_moves.take_number(int(server.keyspace.now_ms)):
         server.drivers.cluster_bus.perform(SaveConfig(True, False))
-        if state.is_saving:
-            server.drivers.cluster_bus.wait_for_save()
     return [b"%d" % state.myself.config_epoch, b"%d" % state.key_moves.number]
 
 
@@ -105,11 +107,13 @@ def next_request(server: Server, state: ClusterState, sent: Discard) -> bytes:
         return b""
     if state.table.ledger and not server.held_replies.is_confirmed("discard", sent):
         return b""
+    arguments = _new_fence(server, state)
+    if state.is_saving:
+        return b""
     slots = {slot for slot, target in state.table.migrating.items() if target.id == sent.named_id}
     doubted = [entries.items() for slot, entries in state.key_moves.doubted.items() if slot in slots]
     keys = (key for key, number in chain.from_iterable(doubted) if number <= sent.known_number)
     sent.keys = list(islice(keys, _KEYS_AT_ONCE))
-    arguments = _new_fence(server, state)
     sent.number = state.key_moves.number
     state.key_moves.is_discarding = True
     return sent.export.ask(b"FENCE", arguments + [word for index, key in sent.keys for word in (b"%d" % index, key)])

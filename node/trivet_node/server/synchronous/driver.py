@@ -33,6 +33,7 @@ from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
 from trivet_node.server.synchronous import facts, output_commit, questions, state_file, timing
 from trivet_node.server.synchronous.machine import effects
 from trivet_node.server.synchronous.machine.effects import Action, Effect
+from trivet_node.server.synchronous.machine.identity import Start
 from trivet_node.server.synchronous.machine.in_sync_set import State, member_name
 from trivet_node.server.synchronous.shard_claim import claim_shard
 from trivet_wire import errors
@@ -44,10 +45,11 @@ from trivet_wire.record.messages import PUSH, VOTERS_MIN, Member, Record, Report
 _ASKS_TO_ACCEPT: Final = declare_step("sync: a node asks a sentinel to accept its proposal")
 
 
-def start(server: Server, files: state_file.LoadedFiles) -> bool:
-    """Return whether the sentinels decide when this node serves. Raises OSError and ValueError for the state file."""
-    state_file.restore(server, files)
-    server.synchronous.start(server.stopwatch.clock.monotonic_ms(), has_files=files.exist)
+def start(server: Server, found: Start) -> bool:
+    """Return whether the sentinels decide when this node serves. Raises OSError if the state file cannot be written."""
+    if found.saved.node_id:
+        state_file.restore(server, found)
+    server.synchronous.start(server.stopwatch.clock.monotonic_ms(), has_files=found.has_files)
     advance(server)
     return bool(server.synchronous.in_sync.members())
 
@@ -238,7 +240,7 @@ def _assert_rules(server: Server) -> None:
     myself, proposal = in_sync.myself, machine.voting.proposer.proposal
     versions = [decided] if proposal is None else [decided, proposal]
     is_alone = any(one.members == (myself,) for one in versions)
-    assert server.aof.are_syncs_required() or not is_alone, "one copy: it syncs each burst"
+    assert server.aof.are_syncs_required or not is_alone, "one copy: it syncs each burst"
     assert not local.name or decided.primary != myself, "fence: a promoted node acknowledges nothing"
     assert held.is_on or server.role.is_replica, "stored: a primary holds its output"
     if held.is_serving:

@@ -6,7 +6,6 @@ import attrs
 
 from trivet_node.config.in_sync import sync_conflict
 from trivet_node.persistence.aof import ALWAYS, ON
-from trivet_node.persistence.aux_fields import ANNOTATED_IDS_MAX, HistoryPoint
 from trivet_node.replication.primary_link import CONNECTED
 from trivet_node.server.persistence import aof
 from trivet_node.server.state import Server
@@ -18,66 +17,30 @@ _SAVED: Final = declare_step("sync: a node has saved its state file")
 _BEYOND_ALL_OFFSETS: Final = 1 << 62
 
 
-@attrs.frozen
-class LoadedFiles:
-    """What a start knows about the append-only file. `point` is the last one that it names."""
-
-    exist: bool = False
-    was_edited: bool = False
-    was_repaired: bool = False
-    was_torn: bool = False
-    point: HistoryPoint | None = None
-
-
-def peek(server: Server) -> SavedState:
-    """Return the state file before the data are loaded, or an empty state. restore() reports the errors."""
-    try:
-        return parse_state(server.drivers.in_sync.load())
-    except (OSError, ValueError):
-        return SavedState("", "")
-
-
-def restore(server: Server, files: LoadedFiles) -> None:
-    """Read the state file. Raises OSError, and ValueError with a text for the log."""
-    host = server.drivers.in_sync
-    text = host.load()
-    if not text:
-        return
-    saved = parse_state(text)
-    conflict = sync_conflict(server.config)
-    if conflict and saved.node_id in saved.member_nodes():
+def read(server: Server) -> Start:
+    """Return what a start knows before it loads data. Raises OSError, and ValueError with a text for the log."""
+    file = server.drivers.in_sync
+    saved = parse_state(text) if (text := file.load()) else SavedState("", "")
+    if (conflict := sync_conflict(server.config)) and saved.node_id in saved.member_nodes():
         raise ValueError(f"this node is in the in-sync set, and {conflict}")
-    start = _collect(server, saved, files)
-    machine = server.synchronous
-    reason = machine.restore(start)
-    if reason:
+    return Start(saved, file.boot_id)
+
+
+def restore(server: Server, start: Start) -> None:
+    """Go on from the state file, when the data are loaded. Raises OSError."""
+    machine, saved = server.synchronous, start.saved
+    if reason := machine.restore(start):
         server.log.warning(reason)
-    myself, history = machine.in_sync.myself, server.replication.history
-    has_history = server.replication.backlog is not None
-    offset = history.offset if has_history or myself.node != saved.node_id else saved.offset
+    myself, has_history = machine.in_sync.myself, server.replication.backlog is not None
+    offset = server.replication.history.offset if has_history or myself.node != saved.node_id else saved.offset
     machine.in_sync.set_loaded_offset(_BEYOND_ALL_OFFSETS if machine.is_edited else offset)
-    if files.was_edited or files.was_repaired or (files.was_torn and myself.data_id != saved.data_id):
+    if start.was_edited or start.was_repaired or (start.was_torn and myself.data_id != saved.data_id):
         # The next start no longer sees what has happened to the files.
         saved = attrs.evolve(saved, node_id=myself.node, data_id=myself.data_id, is_edited=machine.is_edited)
         saved = attrs.evolve(saved, offset=0, history_id="")
-        host.store(encode_state(saved))
+        server.drivers.in_sync.store(encode_state(saved))
     # Data without a history count from 0 again. Without a boot ID, the next save() writes the file.
     machine.saved(saved if has_history else attrs.evolve(saved, offset=0, boot_id="", is_durable=False))
-
-
-def _collect(server: Server, saved: SavedState, files: LoadedFiles) -> Start:
-    point = files.point
-    ends = [] if point is None else [*point.earlier_ids, (point.replication_id, point.offset + 1)]
-    return Start(
-        saved,
-        server.drivers.in_sync.boot_id(),
-        has_files=files.exist,
-        reached={name.decode(errors="replace"): min(end, ends[-1][1]) - 1 for name, end in ends},
-        may_lack_ids=len(ends) > ANNOTATED_IDS_MAX,
-        was_edited=files.was_edited or (saved.is_edited and files.exist and not files.was_repaired),
-        was_repaired=files.was_repaired,
-        was_torn=files.was_torn,
-    )
 
 
 def save(server: Server, *, waits: bool = False, is_final: bool = False, expects_snapshot: bool = False) -> None:
@@ -101,7 +64,7 @@ def save(server: Server, *, waits: bool = False, is_final: bool = False, expects
     wanted = attrs.evolve(
         wanted,
         # A failed sync can lose the same writes as a power failure.
-        boot_id="" if server.aof.has_gap() else file.boot_id(),
+        boot_id="" if server.aof.has_gap() else file.boot_id,
         is_durable=is_durable,
         offset=0 if before is None or expects_snapshot or before.node_id != wanted.node_id else before.offset,
     )

@@ -14,6 +14,7 @@ from random import Random
 
 import attrs
 
+from trivet_node.persistence.aux_fields import ANNOTATED_IDS_MAX, HistoryPoint
 from trivet_wire.json_messages import convert, load_checked, with_checksum
 from trivet_wire.record.messages import Member, Record, Watermark, check, members_of, version_of
 
@@ -28,7 +29,7 @@ class Change(IntEnum):
 
 @attrs.frozen
 class SavedState:
-    """The content of the state file."""
+    """The content of the state file. Without such a file, the IDs are empty."""
 
     node_id: str
     data_id: str
@@ -54,40 +55,43 @@ class SavedState:
 
 @attrs.frozen
 class Start:
-    """What a start has found."""
+    """What a start has found. `point` is the last one of the replication history that the loaded file names."""
 
     saved: SavedState
     boot_id: str = ""
-    has_files: bool = True
-    # The offset up to which the data have each replication ID. Empty if the files name no point of the history.
-    reached: dict[str, int] = attrs.field(factory=dict)
-    # The files keep only the latest IDs, and may have dropped one.
-    may_lack_ids: bool = False
+    has_files: bool = False
+    point: HistoryPoint | None = None
     was_edited: bool = False
     was_repaired: bool = False
     # The file has ended in the middle of a write.
     was_torn: bool = False
 
-    def offset(self) -> int:
-        return max(self.reached.values(), default=0)
+    def reached(self) -> dict[str, int]:
+        """Return the offset up to which the data have each replication ID."""
+        point = self.point
+        ends = [] if point is None else [*point.earlier_ids, (point.replication_id, point.offset + 1)]
+        return {name.decode(errors="replace"): min(end, ends[-1][1]) - 1 for name, end in ends}
+
+    def is_edited(self) -> bool:
+        return self.was_edited or (self.saved.is_edited and self.has_files and not self.was_repaired)
 
 
 def judge(start: Start, record: Record | None, watermark: Watermark | None) -> tuple[Change, str]:
     """Return which IDs the node must change, and why. `record` and `watermark` are the latest that it knows."""
     saved, myself = start.saved, Member(start.saved.node_id, start.saved.data_id)
-    members = members_of(record)
+    members, offset = members_of(record), 0 if start.point is None else start.point.offset
     is_same_boot = start.boot_id != "" and start.boot_id == saved.boot_id
     has_kept_writes = saved.is_durable or is_same_boot
     # The only member fsyncs each write, whatever its settings say.
     must_have_all = (myself in members and has_kept_writes) or [one.node for one in members] == [myself.node]
     is_behind = watermark is not None and _is_behind(start, watermark)
-    behind = f"its data end at offset {start.offset()}, and lack writes that the shard has acknowledged"
+    behind = f"its data end at offset {offset}, and lack writes that the shard has acknowledged"
     table = (
-        (start.was_edited and saved.record is not None and saved.record.primary == myself, Change.NONE, ""),
-        (start.was_edited, Change.BOTH_IDS, "its append-only file was edited"),
+        (start.is_edited() and saved.record is not None and saved.record.primary == myself, Change.NONE, ""),
+        (start.is_edited(), Change.BOTH_IDS, "its append-only file was edited"),
         (not start.has_files, Change.BOTH_IDS, "its append-only file is missing or empty"),
-        (saved.history_id not in ("", *start.reached), Change.BOTH_IDS, "its append-only file was replaced"),
-        (start.offset() < saved.offset, Change.BOTH_IDS, f"its append-only file ends before offset {saved.offset}"),
+        (saved.history_id not in ("", *start.reached()), Change.BOTH_IDS, "its append-only file was replaced"),
+        (offset < saved.offset, Change.BOTH_IDS, f"its append-only file ends before offset {saved.offset}"),
         (is_behind and must_have_all, Change.BOTH_IDS, behind),
         (start.was_repaired, Change.DATA_ID, "a repair may have cost it the last writes"),
         # The crash of a process hardly ever tears a write, so someone may have cut off many.
@@ -102,10 +106,11 @@ def judge(start: Start, record: Record | None, watermark: Watermark | None) -> t
 def _is_behind(start: Start, watermark: Watermark) -> bool:
     if watermark.version < start.saved.compares_from:
         return False
-    if offsets := [start.reached[name] for name in watermark.history_ids if name in start.reached]:
+    reached = start.reached()
+    if offsets := [reached[name] for name in watermark.history_ids if name in reached]:
         return max(offsets) < watermark.offset
-    # Within the version in which the node has last compared, only its own restarts can have cost it the ID.
-    may_have_had_id = not start.reached or (start.may_lack_ids and min(start.reached.values()) >= watermark.offset)
+    # The files keep only the latest IDs. Within the version of the last comparison, only own restarts can drop one.
+    may_have_had_id = not reached or (len(reached) > ANNOTATED_IDS_MAX and min(reached.values()) >= watermark.offset)
     return watermark.version > start.saved.compares_from or not may_have_had_id
 
 

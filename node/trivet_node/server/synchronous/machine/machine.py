@@ -131,7 +131,7 @@ class SyncMachine:
             self.voting.reset(saved.record)
             self.voting.learn(told)
         warning = self._judge(start)
-        self.is_edited = start.was_edited and self._change is Change.NONE
+        self.is_edited = start.is_edited() and self._change is Change.NONE
         return warning
 
     def _judge(self, start: Start) -> str:

@@ -8,6 +8,7 @@ from random import Random
 import attrs
 import pytest
 
+from trivet_node.persistence.aux_fields import HistoryPoint
 from trivet_node.server.synchronous.machine.effects import (
     Acknowledge,
     Action,
@@ -40,7 +41,7 @@ class Node:
     def __init__(self, myself, record=None, **facts):
         self.machine = SyncMachine("run", Random(1))
         self.in_sync, self.voting = self.machine.in_sync, self.machine.voting
-        self.machine.restore(Start(SavedState(myself.node, myself.data_id, record, is_durable=True)))
+        self.machine.restore(Start(SavedState(myself.node, myself.data_id, record, is_durable=True), has_files=True))
         self.machine.start(0)
         self.can_save = self.can_fsync = True
         usual = NodeFacts(
@@ -612,7 +613,7 @@ def test_a_restarted_primary_whose_earlier_proposal_wins_proposes_again():
 def test_a_restarted_candidate_that_has_won_serves_only_after_it_has_compared_with_the_voters():
     """D1. It hears of its victory from a replica, and its disk may have been rolled back since."""
     node = Node(B)
-    node.machine.restore(Start(SavedState(B.node, B.data_id, BOTH, is_candidate=True, is_durable=True)))
+    node.machine.restore(Start(SavedState(B.node, B.data_id, BOTH, is_candidate=True, is_durable=True), has_files=True))
     node.step()
     node.learn(BOTH.successor(B, (B,)))
     node.step(now_ms=LATE_MS)
@@ -626,7 +627,8 @@ def test_a_node_that_was_behind_when_the_mode_ended_can_begin_it_again():
     """D1. It has copied an asynchronous primary since its start, so the data of that start no longer count."""
     node = Node(B, BOTH, is_mode_on=False).meet_sentinels()
     node.voting.learn(ENDED, Watermark(ENDED.version - 1, 500, ("history",)))
-    node.machine.restore(Start(SavedState(B.node, B.data_id, BOTH, is_durable=True), reached={"history": 100}))
+    saved = SavedState(B.node, B.data_id, BOTH, is_durable=True)
+    node.machine.restore(Start(saved, has_files=True, point=HistoryPoint(b"history", 100, 0)))
     node.step()
     node.step(is_mode_on=True, is_primary=True)
     node.win()

@@ -5,15 +5,25 @@ import json
 import attrs
 import pytest
 
+from trivet_node.persistence.aux_fields import ANNOTATED_IDS_MAX, HistoryPoint
 from trivet_node.server.synchronous.machine.identity import Change, SavedState, Start, encode_state, judge, parse_state
 from trivet_wire.record.messages import Member, Record, Watermark
+
+
+def point(offset, earlier_ids=0):
+    """The earlier IDs have ended at offset 110, and the first is called "old"."""
+    result = HistoryPoint(b"history", offset, 0)
+    result.earlier_ids = [(b"old" + b"er" * count, 111) for count in range(earlier_ids)]
+    return result
+
 
 A, B = Member("a", "1", "host:1"), Member("b", "1", "host:2")
 BOTH = Record("id", 5, A, (A, B), ("x", "y", "z"))
 ALONE = BOTH.successor(A, (A,))
 REMOVED = BOTH.successor(B, (B,))
 SAVED = SavedState("a", "1", BOTH, compares_from=5, boot_id="boot", offset=100)
-START = Start(SAVED, "boot", reached={"old": 110, "history": 120})
+START = Start(SAVED, "boot", has_files=True, point=point(120, 1))
+MANY_IDS = {"point": point(120, ANNOTATED_IDS_MAX)}
 DURABLE, REBOOT = {"is_durable": True}, {"boot_id": "later"}
 AHEAD = Watermark(5, 121, ("history",))
 NONE, DATA_ID, BOTH_IDS = Change
@@ -33,15 +43,15 @@ def change(saved, found, record=BOTH, watermark=None):
         ({}, REBOOT, DATA_ID),
         ({"boot_id": ""}, {"boot_id": ""}, DATA_ID),
         ({}, {"has_files": False}, BOTH_IDS),
-        ({}, {"reached": {"history": 99}}, BOTH_IDS),
+        ({}, {"point": point(99)}, BOTH_IDS),
         ({"history_id": "other"}, {}, BOTH_IDS),
         ({"history_id": "history"}, {}, NONE),
         ({"history_id": "old"}, {}, NONE),
-        ({}, {"reached": {}}, BOTH_IDS),
-        ({"offset": 0}, {"reached": {}}, NONE),
-        ({}, {"reached": {}, "was_repaired": True}, BOTH_IDS),
+        ({}, {"point": None}, BOTH_IDS),
+        ({"offset": 0}, {"point": None}, NONE),
+        ({}, {"point": None, "was_repaired": True}, BOTH_IDS),
         (DURABLE, {"was_repaired": True}, DATA_ID),
-        ({}, {"was_edited": True, "reached": {}, **REBOOT}, NONE),
+        ({}, {"was_edited": True, "point": None, **REBOOT}, NONE),
         ({"record": attrs.evolve(BOTH, primary=B)}, {"was_edited": True}, BOTH_IDS),
         ({"record": None}, {"was_edited": True}, BOTH_IDS),
         (DURABLE, {"was_torn": True}, DATA_ID),
@@ -61,11 +71,11 @@ def test_what_the_own_files_show(saved, found, expected):
         ({}, Watermark(6, 120, ("later", "history")), False),
         ({}, Watermark(6, 115, ("old",)), True),
         ({}, Watermark(5, 10, ("other",)), True),
-        ({"may_lack_ids": True}, Watermark(5, 110, ("dropped",)), False),
-        ({"may_lack_ids": True}, Watermark(5, 111, ("other",)), True),
-        ({"may_lack_ids": True}, Watermark(6, 10, ("edited",)), True),
-        ({"reached": {}}, AHEAD, False),
-        ({"reached": {}}, Watermark(6, 1, ("history",)), True),
+        (MANY_IDS, Watermark(5, 110, ("dropped",)), False),
+        (MANY_IDS, Watermark(5, 111, ("other",)), True),
+        (MANY_IDS, Watermark(6, 10, ("edited",)), True),
+        ({"point": None}, AHEAD, False),
+        ({"point": None}, Watermark(6, 1, ("history",)), True),
         ({"was_edited": True}, AHEAD, False),
     ],
 )

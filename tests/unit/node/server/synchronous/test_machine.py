@@ -15,6 +15,9 @@ class StateFile(InSyncControl):
     is_full = False
     _ended = None
 
+    def __init__(self):
+        self.boot_id = "boot"
+
     def start_store(self, text, ended):
         self._ended = ended
 
@@ -22,9 +25,6 @@ class StateFile(InSyncControl):
         ended, self._ended = self._ended, None
         if ended is not None:
             ended(OSError(28, "No space left on device") if self.is_full else None)
-
-    def boot_id(self):
-        return "boot"
 
 
 class Shard:

@@ -83,7 +83,7 @@ class _Node(GroupNode):
                 self.logged("warning", f"Can't separate {base.name} from the snapshot: {error.strerror}")
 
     def _appended_bytes(self) -> int:
-        return self.server.aof.size_bytes + self.server.aof.buffer_bytes
+        return self.server.aof.size_bytes + self.server.aof.buffer.size_bytes
 
     def _has_written(self) -> bool:
         """The first writes can come in the turn in which loading ends, and expiry counts as no change."""
