@@ -325,6 +325,8 @@ class Reactor(SocketControl):
         if len(events) == 1 and unfinished == 0 and events[0][0] == duty_fd and busy is None:
             self.other_tasks.serve_duty_fd()
             return 1
+        if len(events) > 1 and not self.engine.server.held_replies.is_drained():
+            events = self._answers_first(events)
         is_duty_ready = False
         clock = self.engine.server.stopwatch.clock
         begin_us: i64 = clock.lap_us()
@@ -354,6 +356,14 @@ class Reactor(SocketControl):
             if is_duty_ready:
                 self.other_tasks.serve_duty_fd()
         return len(events) + unfinished
+
+    def _answers_first(self, events: list[tuple[int, int]]) -> list[tuple[int, int]]:
+        """If a member has answered, leave the clients to the next poll, so that held replies do not wait for them."""
+        links = [each.client.fd for each in self.engine.server.replication.replicas.connected if each.member]
+        for fd, mask in events:
+            if fd in links and mask == READABLE:
+                return [event for event in events if event[0] in links or event[0] not in self._sockets]
+        return events
 
     def _continue_disk_work(self, events: list[tuple[int, int]], busy: Client | None) -> None:
         """Call this before the requests, because one of them can finish that work and start more.
