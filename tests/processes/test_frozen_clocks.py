@@ -1,5 +1,6 @@
 """A real primary is paused together with all its clocks, as a hypervisor can do, and resumes after a failover."""
 
+import re
 import socket
 import time
 from contextlib import ExitStack
@@ -74,3 +75,5 @@ def test_the_history_is_linearizable(group):
         group.resume(primary.address.port)
         history += map(end_read, readers, reads)
     assert check_register("k", [one for one in history if not one.error]).unexplained is None
+    # The old primary has run some of the late reads on its old data.
+    assert int(re.search(rb"keyspace_hits:(\d+)", primary.call("INFO", "stats"))[1]) > READERS

@@ -317,7 +317,7 @@ class Reactor(SocketControl):
 
         While a script of the client `busy` runs, leave out that client and this node's primary.
         """
-        events: list[tuple[int, int]] = self.poller.poll(wait_s)
+        events = self._answers_first(self.poller.poll(wait_s))
         unfinished = len(self.engine.unfinished)
         if not events and unfinished == 0:
             return 0
@@ -325,8 +325,6 @@ class Reactor(SocketControl):
         if len(events) == 1 and unfinished == 0 and events[0][0] == duty_fd and busy is None:
             self.other_tasks.serve_duty_fd()
             return 1
-        if len(events) > 1 and not self.engine.server.held_replies.is_drained():
-            events = self._answers_first(events)
         is_duty_ready = False
         clock = self.engine.server.stopwatch.clock
         begin_us: i64 = clock.lap_us()
@@ -359,6 +357,8 @@ class Reactor(SocketControl):
 
     def _answers_first(self, events: list[tuple[int, int]]) -> list[tuple[int, int]]:
         """If a member has answered, leave the clients to the next poll, so that held replies do not wait for them."""
+        if len(events) < 2 or self.engine.server.held_replies.is_drained():
+            return events
         links = [each.client.fd for each in self.engine.server.replication.replicas.connected if each.member]
         for fd, mask in events:
             if fd in links and mask == READABLE:

@@ -23,7 +23,7 @@ from trivet_deploy import LocalCluster, LocalSentinels
 
 SHORT_STEPS = [step for step in STEPS if step is not long_pipeline]
 KINDS = ["lost_reply", "lost_request", "pause", "kill", "partition", "lag", "failover"]
-# Any change shifts all runs. If one in four fails without a rule, so many miss that once in a million changes.
+# Any change shifts all runs. If a quarter of the seeds fail without a rule, the chance that all 50 pass is a millionth.
 SEEDS = 50
 
 

@@ -1,7 +1,7 @@
 """The client leaves a silent primary as soon as other servers name a new one, and not before."""
 
 from functools import partial
-from time import monotonic
+from time import monotonic, sleep
 
 import anyio
 import pytest
@@ -16,7 +16,7 @@ from tests.simulation.client.applications import (
     time_of_first_write,
     together,
 )
-from trivet_client import Address, Retry
+from trivet_client import Address, Retry, redis_py
 from trivet_client.core.link import TICK_S
 from trivet_client.core.nodes import SUSPECT_AFTER_S
 from trivet_deploy import LocalCluster
@@ -36,12 +36,11 @@ def hosts_of_primary(servers):
         yield [primary_and_replica(servers)[0].port, sentinel, *(node.port for node in others)]
 
 
-async def derive_limits(servers):
+def derive_limits(servers):
     """The kit sets a fixed time. With derived limits, sentinels list the silent primary as a replica that is up."""
     for sentinel in (server for server in servers.servers if server.is_sentinel):
         for group in map(as_dict, sentinel.call("SENTINEL", "MASTERS")):
             sentinel.call("SENTINEL", "SET", group[b"name"], "down-after-milliseconds", down_after_text(2000, True))
-    await anyio.sleep(1)
 
 
 async def check_lag(servers, client, command="incr", delay_s=0):
@@ -50,7 +49,8 @@ async def check_lag(servers, client, command="incr", delay_s=0):
         assert int(await getattr(client, command)("a")) == count + (command == "incr")
         return monotonic()
 
-    await derive_limits(servers)
+    derive_limits(servers)
+    await anyio.sleep(1)
     lags_s = []
     for ports in hosts_of_primary(servers):
         _, replica = primary_and_replica(servers)
@@ -82,6 +82,20 @@ async def test_a_host_with_a_sentinel_vanishes(shell, trivet_sentinels, command,
 async def test_a_host_behind_the_proxy_vanishes(shell, trivet_sentinels):
     async with shell.Client.from_url(trivet_sentinels.proxy_url) as client:
         await check_lag(trivet_sentinels, client)
+
+
+@pytest.mark.trivet_cluster(sync=True, down_after_ms=2000)
+def test_the_class_for_redis_py_does_not_wait_for_its_socket_timeout(trivet_cluster):
+    derive_limits(trivet_cluster)
+    with redis_py.RedisCluster.from_url(trivet_cluster.url, socket_timeout=5) as client:
+        for count in range(1, 51):
+            assert client.incr("a") == count
+            sleep(0.04)
+        ports = next(hosts_of_primary(trivet_cluster))
+        with trivet_cluster.partitioned(ports), trivet_cluster.clients_silenced(ports):
+            began_at = monotonic()
+            assert client.incr("a") == 51
+            assert SUSPECT_AFTER_S < monotonic() - began_at < 0.6
 
 
 @pytest.mark.parametrize(("late_s", "searches_max"), [(0.2, 0), (0.5, 12), (2, 40)])

@@ -6,7 +6,7 @@ question   A member answers only the primary of the latest version that it knows
            for a write that all have acknowledged. No clock takes part. (etcd raft, read_only.go.)
 lease      With its answer, a member can promise not to serve for some time, so that the answer also covers later
            output. By default that time is 0. The primary counts it from its question, and uses only nine tenths of it.
-           So the two clocks may differ a little in rate, but neither may stop.
+           So the two clocks may differ a little in rate, but neither may stop or jump.
 heartbeat  While clients use the shard, the primary also asks at short intervals, so that both ends soon notice silence.
 silent     A member is silent while it owes an answer, and neither it nor its host shows life. It is late while it owes
            an answer or stores no writes, for example during a long command.
