@@ -6,7 +6,7 @@
 replication/member_messages.py has the messages, and machine/acknowledgements.py the rules.
 """
 
-from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSING, Client
+from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, CLOSING, Client
 from trivet_node.replication.member_messages import (
     FAILED,
     MEMBER,
@@ -57,6 +57,12 @@ def receive_acknowledgement(server: Server, replica: Replica, message: Acknowled
     if not (held.is_on and is_following and server.role.is_primary and replica.member == message.member):
         return
     progress = acknowledgements.progress.get(message.member)
+    if progress is not None and progress.replica is not None and progress.replica is not replica:
+        # After a cut, the last packets of the member's former link can arrive later than those of its new one.
+        is_former = replica.client.id < progress.replica.client.id
+        server.close_client(replica.client if is_former else progress.replica.client, CLOSE_NOW)
+        if is_former:
+            return
     if progress is None and message.status == MEMBER:
         server.tick_soon()
     elif progress is not None and message.status == FAILED and message.member in acknowledgements.awaited:

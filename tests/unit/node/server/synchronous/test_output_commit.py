@@ -4,6 +4,8 @@ import pytest
 
 from tests.support.node import parse_replies
 from tests.support.replication import ReplicationNode, synchronized
+from trivet_node.clients.client import CLOSE_NOW
+from trivet_node.replication.member_messages import MEMBER, Acknowledgement
 from trivet_node.server import checks, output
 from trivet_node.server.drivers import SocketControl
 from trivet_node.server.persistence import aof
@@ -438,3 +440,19 @@ def test_messages_of_a_running_script_wait_for_its_writes(pair):
     assert not any(seen)
     pair.exchange()
     assert pair.read(subscriber) == [[b"message", b"c", b"done"]]
+
+
+@pytest.mark.parametrize("has_old_link_spoken", [True, False])
+def test_late_packets_of_a_former_link_do_not_disconnect_a_member(pair, has_old_link_spoken):
+    old, late_bytes = pair.link, Acknowledgement(0, MEMBER, "b").encode()
+    pair.replica.server.close_client(old.on_replica, CLOSE_NOW)
+    pair.replica.remove_closed_clients()
+    if not has_old_link_spoken:
+        pair.held.acknowledgements.progress["b"].replica = None
+    pair.link = synchronized(pair.replica, pair.primary)
+    pair.exchange()
+    pair.primary.engine.feed(old.on_primary, late_bytes)
+    assert old.on_primary.flags & CLOSE_NOW
+    pair.primary.remove_closed_clients()
+    assert pair.held.acknowledgements.progress["b"].replica.client is pair.link.on_primary
+    assert pair.ask_with_member("SET k 1") == [b"OK"]
