@@ -109,14 +109,17 @@ def bench_failovers(peers: Mapping[str, str], rounds: int, only: str, console: C
         console.print("Vanished hosts are left out: they need Linux 5.6, and in Docker `--cap-add SYS_PTRACE`.")
     systems |= {name: partial(_peer_cluster, name, path) for name, path in peers.items()}
     gaps_s: dict[str, dict[str, list[float]]] = {}
-    try:
-        for name, running in systems.items():
-            if faults := [fault for fault in possible if only in f"{name} {fault}"]:
+    for name, running in systems.items():
+        if faults := [fault for fault in possible if only in f"{name} {fault}"]:
+            try:
                 with console.status(name), running() as system:
                     for fault, client, gap_s in measure_gaps(system, faults, rounds):
                         gaps_s.setdefault(client, {}).setdefault(fault, []).append(gap_s)
-    except LocalServerError as error:
-        raise BenchError(str(error)) from error
+            except LocalServerError as error:
+                if name not in peers or name not in gaps_s:
+                    raise BenchError(str(error)) from error
+                # For example, a replica of Redis 7.0 cannot take over twice within a minute.
+                console.print(f"{name} has fewer rounds: {str(error).splitlines()[0]}", markup=False)
     if not gaps_s:
         raise BenchError(f"no case has {only!r} in its name. The systems are: {', '.join(systems)}")
     headings, *rows = gap_cells(gaps_s)

@@ -1,12 +1,14 @@
 """The benchmark of the gaps between writes: its table, and a short run."""
 
 import socket
+from contextlib import nullcontext
 
 import pytest
 from rich.console import Console
 
-from trivet_deploy import LocalServer
+from trivet_deploy import LocalServer, LocalServerError
 from trivet_deploy.faults import packets
+from trivet_deploy.internal.bench import failovers
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.failovers import FAULTS, bench_failovers, gap_cells
 
@@ -59,3 +61,18 @@ def test_a_vanished_host_accepts_no_connection_and_answers_when_it_is_back():
 def test_each_client_writes_again_while_a_host_is_gone():
     gaps_s = bench_failovers({}, 1, f"proxy {VANISH}", Console(quiet=True))["gaps_s"]
     assert [list(row) for row in gaps_s.values()] == [[VANISH]] * 2
+
+
+def test_only_a_peer_that_has_figures_may_fail_a_later_round(monkeypatch):
+    def measure_gaps(system, faults, rounds):
+        yield KILL, "peer", 17
+        raise LocalServerError("no takeover\nits log")
+
+    monkeypatch.setattr(failovers, "measure_gaps", measure_gaps)
+    for name in ("_peer_cluster", "_trivet_cluster"):
+        monkeypatch.setattr(failovers, name, lambda *_: nullcontext())
+    console = Console(record=True)
+    assert bench_failovers({"peer": ""}, 2, "peer", console) == {"gaps_s": {"peer": {KILL: [17]}}}
+    assert "peer has fewer rounds: no takeover" in console.export_text()
+    with pytest.raises(BenchError, match="no takeover"):
+        bench_failovers({}, 2, "cluster", console)
