@@ -260,6 +260,8 @@ def test_a_backup_has_one_moment(
             client.incr(key)
 
     monkeypatch.setattr(Download, "run", run_late)
+    # On a busy machine, the tool may not run at all during its last wait.
+    monkeypatch.setattr("trivet_deploy.admin.backup.saving._LAST_PROBE_S", 0)
     ends = threading.Event()
     with ClusterClient([at(cluster)], retry_timeout_s=TIMEOUT_S) as client, ThreadPoolExecutor(1) as pool:
         client.mset_nonatomic(dict.fromkeys("abc", 0))

@@ -39,6 +39,7 @@ _PAUSE_MAX_S: Final = 5
 _PAUSES_MAX: Final = 3
 _PROBE_S: Final = 0.5
 _LAST_PROBE_S: Final = 0.02
+_PROBE_STEPS: Final = 20
 _WITHOUT_PAUSE: Final = "--no-consistent needs no pause, but saves each shard at another moment."
 _DELAY: Final = b"repl-diskless-sync-delay"
 
@@ -191,10 +192,14 @@ class _Probes:
             with errors_of(address):
                 replies[address] = await self._connections[address].receive()
 
-        with unwrap_group(BackupError), trio.move_on_after(timeout_s):
+        with unwrap_group(BackupError):
             async with trio.open_nursery() as nursery:
                 for address in self._connections:
                     nursery.start_soon(receive, address)
+                # A deadline could pass while this process gets no CPU, and leave replies unread that have come.
+                for _ in range(_PROBE_STEPS):
+                    await trio.sleep(timeout_s / _PROBE_STEPS if nursery.child_tasks else 0)
+                nursery.cancel_scope.cancel()
         return replies
 
     def close(self) -> None:
