@@ -1,4 +1,4 @@
-"""Without synchronous replication, the target of a move stalls, is cut off, or has a bad disk at the worst moment."""
+"""The target of a move stalls, is cut off, or has a bad disk at the worst moment."""
 
 import errno
 
@@ -110,3 +110,21 @@ def test_a_target_that_cannot_set_a_newer_value_aside_does_not_let_migrate_overw
     system.expect(lambda: not target.server.drivers.replaced_data.has_unwritten_slots(), "the file")
     demand(system, successor, *migrate)
     assert any(b"newer" in data for name, data in target.storage.files().items() if name.startswith("replaced-"))
+
+
+@pytest.mark.parametrize("fault", [("write_error", errno.ENOSPC), ("sync_ms", 4000)], ids=["full", "slow"])
+def test_a_target_that_steps_down_does_not_report_a_claim_that_its_successor_lacks(simulate, fault):
+    """The target hears of its successor on the cluster bus first, while its reply to the source is held."""
+    system = simulate(Deployment(shards=2, mode="sync", appendfsync="no"))
+    (source, _), (target, successor) = system.shards
+
+    def break_disk():
+        setattr(target.storage, *fault)
+        system.world.cut([target], system.sentinels)
+
+    before = getattr(target.storage, fault[0])
+    move_atomically(system, source, target, "slot move: the target has reserved an epoch", break_disk)
+    system.expect(lambda: successor.is_primary and not target.is_primary, "the failover")
+    system.world.run(1000)
+    setattr(target.storage, fault[0], before)
+    assert final_value(system) == b"moved"

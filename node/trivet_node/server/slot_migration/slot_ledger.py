@@ -21,7 +21,10 @@ def update(server: Server) -> bool:
         return True
     state = machine.state
     is_outdated = state.table.version != state.table.ledger_version
-    if not is_outdated or not state.myself.is_primary() or server.role.is_replica or missing_agreements(state):
+    if is_outdated and (not state.myself.is_primary() or server.role.is_replica):
+        # This node was replaced, and will never save the changes that its held output may show.
+        return False
+    if not is_outdated or missing_agreements(state):
         return not state.is_saving
     before = state.table.ledger
     is_saved = save(server, text := present_text(state))
