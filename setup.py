@@ -86,9 +86,9 @@ INTERPRETED = [
         f"node/trivet_node/server/synchronous/**/{name}.py"
         for name in ("driver", "effects", "facts", "handshake", "identity", "in_sync_set", "machine")
     ),
-    "node/trivet_node/server/synchronous/machine/voting.py",
-    "node/trivet_node/server/synchronous/shard_claim.py",
-    "node/trivet_node/server/synchronous/state_file.py",
+    *(f"node/trivet_node/server/synchronous/machine/{name}.py" for name in ("electorate", "suspicion", "vot*")),
+    *(f"node/trivet_node/server/synchronous/{name}.py" for name in ("bus", "mode", "own_votes", "role_waits")),
+    *(f"node/trivet_node/server/synchronous/{name}.py" for name in ("shard_claim", "state_file", "watch")),
     "sentinel/trivet_proxy/machine/primary.py",
 ]
 # A node spends most of its time in these modules, so they get -O2. The modules of each list share a unit, so that the C

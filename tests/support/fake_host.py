@@ -17,6 +17,7 @@ from trivet_node.server.drivers import (
     ClusterBusControl,
     ConfigControl,
     Drivers,
+    InSyncControl,
     Log,
     MigrateControl,
     MigrateResult,
@@ -37,6 +38,24 @@ from trivet_node.server.state import Server
 MEMORY_STEPS = 3
 
 
+class FakeSmallFile(InSyncControl):
+    """A save ends with finish_store()."""
+
+    is_full = False
+    _ended = None
+
+    def __init__(self):
+        self.boot_id = "boot"
+
+    def start_store(self, text, ended):
+        self._ended = ended
+
+    def finish_store(self):
+        ended, self._ended = self._ended, None
+        if ended is not None:
+            ended(OSError(28, "No space left on device") if self.is_full else None)
+
+
 class FakeHost(Drivers):
     """Records requests in `actions`, and keeps snapshots in memory. Tests set the attributes to choose the outcome."""
 
@@ -48,6 +67,7 @@ class FakeHost(Drivers):
         self.aof = FakeAof(self)
         self.sockets = FakeSockets(self)
         self.primary_link = FakePrimaryLink(self)
+        self.votes = FakeSmallFile()
         self.cluster_bus = FakeClusterBus(self)
         self.migrate = FakeMigrate(self)
         self.slot_migration = FakeSlotMigration(self)

@@ -21,6 +21,10 @@ def down_after_text(down_after_ms: int, derives_limits: bool) -> str:
     return f"{AUTO_PREFIX if derives_limits else ''}{down_after_ms}"
 
 
+def derived_limit_ms(round_trip_ms: int) -> int:
+    return FLOOR_MS + _FACTOR * round_trip_ms
+
+
 @final
 class SilenceLimit:
     """Time one request after the other: requests that overlap would all be late after a single outage."""
@@ -45,4 +49,4 @@ class SilenceLimit:
     def limit_ms(self, max_ms: int = NO_LIMIT_MS) -> int:
         """Return at most `max_ms`, which is also the limit before the first answer."""
         usual_ms = max(self._longest_ms, self._longest_before_ms)
-        return max_ms if usual_ms < 0 else min(max_ms, FLOOR_MS + _FACTOR * usual_ms)
+        return max_ms if usual_ms < 0 else min(max_ms, derived_limit_ms(usual_ms))

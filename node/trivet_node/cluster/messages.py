@@ -15,6 +15,8 @@ A message is a RESP array of bulk strings: the kind, the header, and further par
     CLAIM-ACK        the confirmation; the time of the request
     SEARCH           a chunk of a search message (search_transport.py): its offset, the message's size, the bytes.
                      Without parts: the sender has dropped a chunk, because it does not know the receiver
+    RECORD           a shard's ID, and a message about its configuration (trivet_wire/record/): a request if the sender
+                     has opened the link, and otherwise a report
 
 The header and the records are words `name=value`, separated by spaces. A reader skips unknown names, so that nodes of
 different versions understand each other. Names that start with `x-` are metadata that nodes publish about themselves.
@@ -56,6 +58,7 @@ PUBLISH_SHARD: Final = "publishshard"
 CLAIM_REQUEST: Final = "claim-req"
 CLAIM_ACK: Final = "claim-ack"
 SEARCH: Final = "search"
+RECORD: Final = "record"
 
 # In the order of CLUSTER INFO.
 KINDS: Final = (
@@ -73,6 +76,7 @@ KINDS: Final = (
     CLAIM_REQUEST,
     CLAIM_ACK,
     SEARCH,
+    RECORD,
 )
 # The kinds that every version understands. This list never changes.
 BASIC_KINDS: Final = (PING, PONG, MEET, FAIL, PUBLISH, AUTH_REQUEST, AUTH_ACK, UPDATE, PUBLISH_SHARD)
@@ -278,7 +282,7 @@ def _decode(arguments: list[bytes], known: dict[bytes, NodeRecord]) -> Message:
     parts = arguments[2:]
     if kind in HEARTBEATS or kind == UPDATE:
         return Message(kind, sender, [_known_record(part, known) for part in parts], [])
-    if (kind in PUBLISHING and len(parts) != 2) or (kind == FAIL and len(parts) != 1):
+    if ((kind in PUBLISHING or kind == RECORD) and len(parts) != 2) or (kind == FAIL and len(parts) != 1):
         raise MessageError(f"{kind} with {len(parts)} parts")
     if kind in (CLAIM_REQUEST, CLAIM_ACK) and not (len(parts) == 1 and parts[0].isdigit()):
         raise MessageError(f"{kind} without the time of the request")

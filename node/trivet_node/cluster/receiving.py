@@ -128,6 +128,8 @@ def receive(state: ClusterState, event: Received, known_records: dict[bytes, Nod
             sender.answered_ping_ms = ping_ms
     elif message.kind == messages.SEARCH:
         search_transport.receive(state, link, sender is not None, message.payload)
+    elif message.kind == messages.RECORD and sender is not None:
+        state.record_inbox.append((link.number, message))
     elif sender is not None:
         _update_role_of_requester(state, sender, message)
         _handle_message(state, link, sender, message)

@@ -19,6 +19,7 @@ from mypy_extensions import i64
 from trivet_node.cluster import timeline
 from trivet_node.cluster.effects import Effect, Log, Reach
 from trivet_node.cluster.key_moves import KeyMoves
+from trivet_node.cluster.messages import Message
 from trivet_node.cluster.nodes import MYSELF, NEVER, PRIMARY, REPLICA, ClusterNode, same_shard
 from trivet_node.cluster.options import ClusterOptions
 from trivet_node.cluster.slots import SlotTable
@@ -167,6 +168,8 @@ class ClusterState:
         self.table: SlotTable = SlotTable()
         self.key_moves: KeyMoves = KeyMoves()
         self.search: SearchTraffic = SearchTraffic()
+        # The RECORD messages that have arrived, each with the number of its link. server/synchronous/bus.py takes them.
+        self.record_inbox: deque[tuple[int, Message]] = deque()
         self.current_epoch: int = 0
         self.last_vote_epoch: int = 0
         self.healthy: bool = False

@@ -34,6 +34,8 @@ class Failover:
         self.stepped_down_ms: int = 0
         # With synchronous replication: the name of the target as a member.
         self.member: str = ""
+        # The target cannot be a member. It has caught up, and takes over when the mode has ended.
+        self.is_due: bool = False
 
     def state_name(self) -> str:
         return _STATE_NAMES[self.state]

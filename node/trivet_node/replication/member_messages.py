@@ -6,6 +6,7 @@ None counts for the offset. Servers that do not know the words after `ACK offset
     REPLCONF LEASE -1 HANDS-OVER ""                                 Farewell.HANDS_OVER
     REPLCONF LEASE -1 GIVES-UP ""                                   Farewell.GIVES_UP
     REPLCONF ACK offset [status name [ASKED number [LEASE ms]]]     Acknowledgement
+    REPLCONF ACK offset [FACK offset] JOINS readiness               Acknowledgement of a replica that is no member
 
 Nodes of 0.11 read SLOTS and FOR by their position, so a question has all its options or none.
 """
@@ -29,6 +30,11 @@ FAILED: Final = b"FAILED"
 # It has got the question, and answers it when it has saved the ledger.
 SAVING: Final = b"SAVING"
 _STATUSES: Final = frozenset([MEMBER, BUSY, FAILED, SAVING])
+
+# The readiness of a replica to become a member: it can, it has `replication-mode async`, or another setting forbids it.
+READY: Final = b"READY"
+ASYNC: Final = b"ASYNC"
+CONFLICT: Final = b"CONFLICT"
 
 
 @final
@@ -75,6 +81,7 @@ class Acknowledgement:
         self.lease_ms: int = 0
         # FACK of Redis: the offset that is on disk; -1 if the message has none.
         self.synced_offset: int = -1
+        self.readiness: bytes = b""
 
     def encode(self) -> bytes:
         words = [b"REPLCONF", b"ACK", b"%d" % self.offset, self.status, self.member.encode()]
@@ -114,6 +121,8 @@ def parse_acknowledgement(offset: int, options: list[bytes]) -> Acknowledgement:
             message.lease_ms = _number(value, 0)
         elif name == b"FACK":
             message.synced_offset = _number(value, -1)
+        elif name == b"JOINS":
+            message.readiness = value
         elif name in _STATUSES and value:
             message.status, message.member = name, value.decode(errors="replace")
     return message

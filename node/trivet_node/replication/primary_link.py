@@ -45,6 +45,8 @@ class PrimaryLinkState:
         self.is_loading: bool = False
         # The primary has lost the data that this replica has, and does not take them back: see KEEP_DATA.
         self.keeps_only_copy: bool = False
+        # The node at the other end has answered a handshake as Trivet does since 0.12.
+        self.is_recent: bool = False
         # The primary has requested an acknowledgement.
         self.acknowledgement_due: bool = False
         # The last offset that this node has acknowledged as a member, or -1, and the question that it has to answer.

@@ -58,6 +58,8 @@ class Replica:
         self.synced: int = -1
         # Its name in synchronous replication; empty if it has sent none.
         self.member: str = ""
+        # Whether it can become a member (member_messages.py); empty if it has not said so.
+        self.readiness: bytes = b""
         # The node ID that its handshake has named.
         self.node_id: str = ""
         # The offset of its snapshot, and the stream that waits for the snapshot or for this node's append-only file.

@@ -391,13 +391,19 @@ def send_heartbeats(server: Server) -> None:
     if server.cluster is not None:
         _report_replication(server, server.cluster.state)
         announce(server.cluster.state)
-        _carry_out(server, server.cluster.take_effects(), True)
+        send_now(server)
 
 
 def send_search_messages(server: Server, limit_bytes: int) -> None:
     """Send about `limit_bytes` of the queued messages over each link that accepts more."""
     if server.cluster is not None:
         search_transport.send_chunks(server.cluster.state, limit_bytes)
+        send_now(server)
+
+
+def send_now(server: Server) -> None:
+    """Carry out the effects that a caller has added to the machine's state. This is safe while a command runs."""
+    if server.cluster is not None:
         _carry_out(server, server.cluster.take_effects(), True)
 
 

@@ -367,25 +367,36 @@ class ReplacedDataControl:
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class InSyncControl:
-    """The state file of synchronous replication."""
+    """A small file of synchronous replication: the state file, or that of the votes."""
 
     # A text that changes when the machine starts again; empty if the system has none.
     boot_id: str = ""
 
     def load(self) -> str:
-        """Return the text of the state file; empty if there is none."""
+        """Return the text of the file; empty if there is none."""
         raise NotImplementedError
 
     def store(self, text: str) -> None:
-        """Replace the state file, and block the node until it is on disk. Raises OSError."""
+        """Replace the file, and block the node until it is on disk. Raises OSError."""
         raise NotImplementedError
 
     def start_store(self, text: str, ended: Callable[[OSError | None], None]) -> None:
-        """Replace the state file in the background, and then call `ended`."""
+        """Replace the file in the background, and then call `ended`."""
         raise NotImplementedError
 
     def finish_store(self) -> None:
         """Block until the work of start_store() has ended, if there is any."""
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class VoteLinkControl:
+    """The connection on which a member outside a cluster votes in place of lost sentinels."""
+
+    def connect(self, address: tuple[str, int] | None) -> None:
+        """Keep a connection to this node from now on, or none."""
+
+    def send(self, report: str) -> None:
+        """Send a report, if there is a connection."""
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -456,6 +467,8 @@ class Drivers:
         self.primary_link: PrimaryLinkControl = PrimaryLinkControl()
         self.host_probes: HostProbeControl = HostProbeControl()
         self.in_sync: InSyncControl = InSyncControl()
+        self.votes: InSyncControl = InSyncControl()
+        self.vote_link: VoteLinkControl = VoteLinkControl()
         self.cluster_bus: ClusterBusControl = ClusterBusControl()
         self.migrate: MigrateControl = MigrateControl()
         self.slot_migration: SlotMigrationControl = SlotMigrationControl()

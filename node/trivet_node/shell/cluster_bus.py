@@ -33,6 +33,7 @@ from trivet_node.server import cluster
 from trivet_node.server.drivers import ClusterBusControl
 from trivet_node.server.search.cluster.usage import is_in_use
 from trivet_node.server.state import Server
+from trivet_node.server.synchronous import driver as synchronous
 from trivet_node.shell.bus_guard import BusGuard
 from trivet_node.shell.bus_link import BusLink
 from trivet_node.shell.disk_worker import DiskWorker
@@ -282,6 +283,8 @@ class ClusterBus(ClusterBusControl):
     def _finish_events(self) -> None:
         """Carry out the effects that had to wait, reset the timer, and write to clients."""
         cluster.carry_out_deferred(self._server)
+        if self._machine.state.record_inbox:
+            synchronous.receive_from_bus(self._server)
         if is_in_use(self._server, self._machine.state):
             self._serve_searches()
         self._reset_timer()

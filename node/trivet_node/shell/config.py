@@ -1,5 +1,6 @@
 """Configuration files, and the effects of CONFIG SET on sockets, the log and the process."""
 
+import copy
 import io
 import socket
 from collections.abc import Callable
@@ -10,6 +11,7 @@ from trivet_node.config.rewriting import rewrite, rewrite_users
 from trivet_node.server.connections.clock import follow_jump
 from trivet_node.server.drivers import ConfigControl
 from trivet_node.server.state import Server
+from trivet_node.server.synchronous import mode
 from trivet_node.shell.disk_worker import DiskWorker
 from trivet_node.shell.process import NodeProcess
 from trivet_node.shell.reactor import Reactor
@@ -47,7 +49,9 @@ class NodeConfig(ConfigControl):
         return ""
 
     def rewrite_file(self, every: bool = False) -> str:
-        return self._edit_file(lambda text, users: rewrite(text, self._config, every, users))
+        config = copy.copy(self._config)
+        config.replication_mode = config.replication_mode if mode.is_chosen(self._server) else ""
+        return self._edit_file(lambda text, users: rewrite(text, config, every, users))
 
     def rewrite_users(self) -> str:
         return self._edit_file(lambda text, users: rewrite_users(text, self._config, users))

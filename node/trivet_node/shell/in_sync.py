@@ -1,4 +1,4 @@
-"""The state file of synchronous replication, beside the directory of the append-only file."""
+"""The two small files of synchronous replication: the state file, and the votes of this node."""
 
 from collections.abc import Callable
 
@@ -9,10 +9,10 @@ from trivet_wire.host.host import Host
 
 
 class InSyncFile(InSyncControl):
-    def __init__(self, host: Host, config: Config, worker: DiskWorker) -> None:
+    def __init__(self, host: Host, name: str, worker: DiskWorker) -> None:
         self._worker = worker
         self._disk = host.disk
-        self._path = host.disk.absolute(state_file_name(config))
+        self._path = host.disk.absolute(name)
         self.boot_id = host.boot_id()
 
     def load(self) -> str:
@@ -34,3 +34,8 @@ class InSyncFile(InSyncControl):
 def state_file_name(config: Config) -> str:
     """Nodes that share a directory differ in one of the two names."""
     return f"{config.appenddirname}-{config.appendfilename}.in-sync"
+
+
+def votes_file_name(config: Config) -> str:
+    """The name of a cluster's voter contains its node ID, so its votes belong beside nodes.conf."""
+    return f"{config.cluster_config_file if config.cluster_enabled else state_file_name(config)}.votes"

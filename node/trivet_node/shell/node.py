@@ -13,6 +13,7 @@ from trivet_node.server.drivers import Drivers
 from trivet_node.server.failover import roles
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import Server
+from trivet_node.server.synchronous import own_votes
 from trivet_node.shell.aof import AofFiles
 from trivet_node.shell.background import BackgroundWork
 from trivet_node.shell.cluster_bus import ClusterBus, join_cluster, open_bus_listeners
@@ -21,7 +22,7 @@ from trivet_node.shell.cron import Cron
 from trivet_node.shell.disk_worker import DiskWorker
 from trivet_node.shell.duty_tasks import BusTasks, run_cron
 from trivet_node.shell.host_probes import HostProbes
-from trivet_node.shell.in_sync import InSyncFile
+from trivet_node.shell.in_sync import InSyncFile, state_file_name, votes_file_name
 from trivet_node.shell.migrate import MigrateConnections
 from trivet_node.shell.primary_link import PrimaryLink
 from trivet_node.shell.process import HostLog, NodeProcess
@@ -32,6 +33,7 @@ from trivet_node.shell.snapshot_loading import load_dataset
 from trivet_node.shell.snapshots import Snapshots
 from trivet_node.shell.sockets import open_listeners
 from trivet_node.shell.tls import NodeTls
+from trivet_node.shell.vote_link import VoteLink
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.acl.selector import RuleError
 from trivet_wire.failures import unwrap_group
@@ -67,7 +69,9 @@ class Node:
         drivers.aof = self._aof = AofFiles(host, server, reactor, saver)
         drivers.primary_link = self._primary_link = PrimaryLink(host, engine, reactor, tls)
         drivers.host_probes = self._host_probes = HostProbes(host, config)
-        drivers.in_sync = InSyncFile(host, config, DiskWorker(host, reactor))
+        drivers.in_sync = InSyncFile(host, state_file_name(config), DiskWorker(host, reactor))
+        drivers.votes = InSyncFile(host, votes_file_name(config), DiskWorker(host, reactor))
+        drivers.vote_link = self._vote_link = VoteLink(host, server, reactor, tls)
         drivers.migrate = self._migrate = MigrateConnections(host, tls)
         drivers.slot_migration = self._slot_migration = SlotMigrations(host, server, reactor, tls, background)
         drivers.cron = self._cron = Cron(process, engine, reactor, self._migrate, background, tls=tls.contexts)
@@ -94,6 +98,7 @@ class Node:
         """Serve until a shutdown is requested. Return the exit status of the process; the log has the reason of 1."""
         if not self._load_users() or (self.config.cluster_enabled and not self._join_cluster()):
             return 1
+        own_votes.load(self.server)
         self.server.log.notice("Server initialized")
         PROGRESS.attach(self.server.stay_alive)
         try:
@@ -140,7 +145,8 @@ class Node:
             return True
         self.process.data_loaded()
         self._start_driver(nursery, partial(run_cron, self._host, self._cron))
-        for driver in (self._snapshots, self._aof, self._primary_link, self._host_probes, self._slot_migration):
+        links = (self._primary_link, self._vote_link, self._host_probes, self._slot_migration)
+        for driver in (self._snapshots, self._aof, *links):
             self._start_driver(nursery, driver.run)
         if bus is not None and not serves_while_loading:
             self._start_driver(nursery, bus.run)

@@ -153,6 +153,8 @@ class PrimaryLink(PrimaryLinkControl):
 
     def link_lost(self) -> None:
         replica.link_lost(self.server)
+        if self.server.synchronous.voting.has_node_voters():
+            self.server.tick_soon()
         self._has_just_diverged = self.server.replication.divergence != ""
         self._failed_early = self._host.monotonic_s() - self._established_s < _EARLY_FAILURE_S
         # The primary soon removes a member that stays away, also one whose link it has closed to hand over to it.

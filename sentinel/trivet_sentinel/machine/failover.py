@@ -261,7 +261,10 @@ def _select_replica(sentinel: Sentinel, group: Group, failover: Failover) -> Non
         failover.started_ms = sentinel.now_ms
     sentinel.announce_instance("+selected-slave", group, replica)
     log_refusals(sentinel, group)
-    if copy is not Copy.CURRENT and not record.may_have_joined(sentinel, group, replica):
+    if copy is not Copy.CURRENT and record.gives_way_to(sentinel, group, replica):
+        # Only the primary can promote it without a loss.
+        failover.is_coordinated = True
+    elif copy is not Copy.CURRENT and not record.may_have_joined(sentinel, group, replica):
         assert record.active(sentinel, group) is None, "with synchronous replication only a member is promoted"
         sentinel.log(f"{replica.address} is outdated, but it is the best copy that answers")
     _enter(sentinel, group, FailoverState.SEND_PROMOTION, replica)
@@ -318,7 +321,7 @@ def _wait_handover(sentinel: Sentinel, group: Group, failover: Failover, request
         return
     sentinel.log(f"{group.primary.address} cannot hand over: {obstacle}")
     handover.cancel(sentinel, group, failover)
-    if failover.is_forced:
+    if failover.is_forced and not failover.is_coordinated:
         sentinel.log(f"Promoting {replica.address} without a pause: it may lack the latest writes")
         failover.started_ms = failover.promotion_sent_ms = sentinel.now_ms
         _promote(sentinel, group, failover, replica)
@@ -349,7 +352,7 @@ def _has_lost_data(sentinel: Sentinel, group: Group, failover: Failover) -> bool
     if (present := record.active(sentinel, group)) is not None:
         # Such a node refuses its promotion. But after it has joined again, it would replace a primary that works.
         is_member = replica.member in present.members or record.may_have_joined(sentinel, group, replica)
-        return replica.member.node != "" and not is_member
+        return replica.member.node != "" and not is_member and not record.gives_way_to(sentinel, group, replica)
     is_worse = copies.judge(sentinel, group, replica) > max(failover.selected_copy, Copy.BEHIND)
     return is_worse or replica.offset < failover.selected_offset or shards.belongs_elsewhere(sentinel, group, replica)
 

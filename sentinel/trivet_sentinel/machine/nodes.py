@@ -170,6 +170,7 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
     if node is group.primary and node.role == "master" and not group.cluster:
         _discover_replicas(sentinel, group, fields)
     node.replication_mode = fields.get("replication_mode", "")
+    node.is_mode_chosen = fields.get("replication_mode_named") != "0"
     node.member = Member(fields.get("sync_node_id", ""), fields.get("sync_data_id", ""))
     record.report_if_due(sentinel, group, node)
     record.follow(sentinel, group, node)

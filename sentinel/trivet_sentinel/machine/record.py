@@ -158,6 +158,7 @@ def report_if_due(sentinel: Sentinel, group: Group, node: Node) -> None:
         group.settings.down_after_ms,
         group.wanted_voters,
         derives_limits=group.settings.derives_limits,
+        replaces_voters=group.settings.replaces_lost_voters,
         is_to_primary=node is primary and group.failover is None,
         is_cluster_synchronous=record is None and is_cluster_synchronous(sentinel, group.cluster),
         working_primary=primary.run_id if node is not primary and has_working_primary(sentinel, group) else "",
@@ -207,6 +208,13 @@ def may_have_joined(sentinel: Sentinel, group: Group, node: Node) -> bool:
     """Return whether `node` is a member in the version that this sentinel has accepted, which may be decided."""
     accepted = sentinel.votes.get(group.name, _NO_VOTE).accepted
     return active(sentinel, group) is not None and accepted is not None and node.member in accepted.members
+
+
+def gives_way_to(sentinel: Sentinel, group: Group, node: Node) -> bool:
+    """Return whether the working primary would end its mode for FAILOVER to `node`, which cannot be a member."""
+    is_outsider = node.replication_mode != "sync" and node.role == "slave" and node.primary_link_up
+    may_end = not group.cluster and not group.primary.is_mode_chosen and has_working_primary(sentinel, group)
+    return is_outsider and may_end
 
 
 def is_being_promoted(sentinel: Sentinel, group: Group, node: Node) -> bool:
@@ -281,11 +289,20 @@ def expect_late_clients(sentinel: Sentinel, group: Group, node: Node) -> None:
 
 
 def discover_members(sentinel: Sentinel, group: Group) -> None:
-    """Monitor unknown members while the primary is down, and so cannot list them. They need our vote."""
-    if group.primary.down_since_ms is None:
-        return
+    """Monitor unknown members, which need our vote. The primary does not list them while it is down, or waits.
+
+    It waits if all sentinels have lost their files. It may have been replaced before that, and only a member knows.
+    """
     vote = sentinel.votes.get(group.name, _NO_VOTE)
+    is_new_here = vote.decided is not None and voter(sentinel) not in vote.decided.voters and not group.cluster
+    if group.primary.down_since_ms is None and not (is_new_here and not group.replicas):
+        return
     known = {node.member.node for node in group.nodes()}
+    if active(sentinel, group) is not None and not group.cluster and group.primary.role == "slave":
+        # It follows the record's primary, whose recorded address may be outdated.
+        address = Address(group.primary.primary_host, group.primary.primary_port)
+        if address.host and address.port and sentinel.find_node(group, address) is None:
+            groups.add_replica(sentinel, group, address)
     for member in (one for record in (vote.decided, vote.accepted) if record is not None for one in record.members):
         try:
             address = parse_address(member.address)

@@ -7,7 +7,8 @@ files still has its data, so the wait for a replica that has copied them has no 
 (Redis Sentinel documentation, "Replica selection and priority". Redis promotes a restarted or empty replica at once.)
 
 With synchronous replication, only a member of the record is ever promoted. If there is none, a node that the failed
-primary was adding is asked. It finds out itself whether that was decided.
+primary was adding is asked. It finds out itself whether that was decided. For SENTINEL FAILOVER, a working primary
+ends a mode that no user has chosen, and hands over to a server that cannot be a member, such as Redis.
 """
 
 from typing import Final
@@ -60,6 +61,8 @@ def select_replica(sentinel: Sentinel, group: Group, *, is_forced: bool = False)
         return None
     if not permitted and group.primary.down_since_ms is not None:
         permitted = [node for node in suitable if record.may_have_joined(sentinel, group, node)]
+    if not permitted and is_forced:
+        permitted = [node for node in suitable if record.gives_way_to(sentinel, group, node)]
     ready = [node for node in permitted if node.arrived_offset is None]
     return min(ready, key=lambda node: _rank(sentinel, group, node), default=None)
 

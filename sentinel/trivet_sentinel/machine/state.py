@@ -254,6 +254,7 @@ class Node(Instance):
     isolated_ms: int = 0
     # From INFO, for record.py. They are empty for Redis.
     replication_mode: str = ""
+    is_mode_chosen: bool = True
     member: Member = attrs.field(factory=lambda: Member("", ""))
     # Our latest report on the connection `report_link_id`. After an error: that error, and the time of the next try.
     report: Report | None = None
@@ -322,7 +323,7 @@ class Settings:
     # 0: they never expire.
     forget_replicas_after_ms: int = 0
     forget_sentinels_after_ms: int = 0
-    replaces_lost_voters: bool = False
+    replaces_lost_voters: bool = True
     auth_user: str = ""
     auth_pass: str = ""
     notification_script: str = ""

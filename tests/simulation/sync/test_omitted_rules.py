@@ -20,7 +20,8 @@ from trivet_node.server.synchronous.machine.acknowledgements import Acknowledgem
 from trivet_node.server.synchronous.machine.held_replies import HeldReplies
 from trivet_node.server.synchronous.machine.in_sync_set import InSyncSet, has_returned
 from trivet_sentinel.config import state_file
-from trivet_wire.record.messages import Member, Record, Vote
+from trivet_wire.record import proposer
+from trivet_wire.record.messages import Member, Record, Vote, is_node
 from trivet_wire.record.proposer import Proposer
 
 pytestmark = pytest.mark.long
@@ -52,7 +53,7 @@ def propose_again(learn, machine, record):
     was_primary = machine.configuration is not None and machine.configuration.primary == machine.myself
     learn(machine, record)
     if was_primary:
-        machine.request_promotion(accepts_loss=True)
+        machine._may_replace = returning(True)
 
 
 def pass_replies(prefix: bytes):
@@ -92,12 +93,9 @@ def forget_votes(restore, config, sentinel):
     sentinel.votes = {name: Vote(vote.decided) for name, vote in sentinel.votes.items()}
 
 
-def count_new_sentinels(receive, proposer, report, now_ms):
+def count_new_sentinels(_real, _record, voters):
     """Any two sentinels are a majority."""
-    vars(proposer).setdefault("reporters", set()).add(report.voter)
-    proposer._voters = lambda: proposer.reporters
-    proposer._quorum = returning(2)
-    receive(proposer, report, now_ms)
+    return sum(not is_node(name) for name in voters) >= 2
 
 
 def skip_record(_promote, server, *_, **__):
@@ -184,10 +182,15 @@ RULES = {
     ),
     "one copy syncs": Rule(scenarios.power_failure_of_the_only_copy, InSyncSet, "is_only_copy", returning(False)),
     "longest history": Rule(scenarios.power_failure_of_all_members, InSyncSet, "_may_replace", first_to_return_wins),
-    "majority": Rule(scenarios.removal_with_one_sentinel, Proposer, "_quorum", returning(1)),
+    "majority": Rule(
+        scenarios.removal_with_one_sentinel,
+        proposer,
+        "is_majority",
+        lambda _, record, voters: bool({*voters} & {*record.voters}),
+    ),
     "two phases": Rule(scenarios.two_majorities, Proposer, "_earlier_proposal", returning(None)),
     "save votes": Rule(scenarios.two_majorities_with_a_crash, state_file, "restore", forget_votes),
-    "fixed voters": Rule(scenarios.two_majorities_with_a_lost_disk, Proposer, "receive", count_new_sentinels),
+    "fixed voters": Rule(scenarios.two_majorities_with_a_lost_disk, proposer, "is_majority", count_new_sentinels),
     "promote through the record": Rule(scenarios.promotion_of_a_removed_replica, driver, "promote", skip_record),
     "members only, in a cluster": Rule(
         scenarios.election_among_the_nodes, InSyncSet, "is_member", returning(True), shape=cluster(3)
@@ -246,6 +249,9 @@ def test_the_checks_fail_without_the_rule(simulate, name: str, monkeypatch: pyte
     rule = RULES[name]
     stage = Stage(simulate(rule.shape))
     omit(rule, monkeypatch)
+    if name.startswith(("compare", "members only")):
+        # That each quorum has a member would stop these proposals, too.
+        monkeypatch.setattr(Proposer, "_agreed_members", returning({"any"}))
     for owner, assertion in ASSERTIONS:
         monkeypatch.setattr(owner, assertion, returning(None))
     with pytest.raises(AssertionError, match=rule.damage):

@@ -6,7 +6,7 @@ from random import Random
 import attrs
 import pytest
 
-from trivet_wire.record import acceptor
+from trivet_wire.record import acceptor, proposer
 from trivet_wire.record.messages import (
     NO_BALLOT,
     Ballot,
@@ -16,11 +16,12 @@ from trivet_wire.record.messages import (
     Request,
     Vote,
     encode,
+    member_nodes,
     parse_report,
     parse_request,
     version_of,
 )
-from trivet_wire.record.proposer import Proposer
+from trivet_wire.record.proposer import Proposer, decided_addition
 
 SEEDS = range(60)
 MEMBER = Member("node", "data", "[::1]:6379", 7)
@@ -28,21 +29,22 @@ RECORD = Record("id", 1, MEMBER, (MEMBER,), ("a", "b", "c"))
 REPORT = Report("a", Vote(RECORD, Ballot(2, "n"), Ballot(1, "n"), RECORD.successor(MEMBER, ())), "m", "", ("b",), 5)
 
 
+MEMBERS = tuple(Member(str(index), "data") for index in range(3))
+
+
 class Voting:
-    """Three nodes and five sentinels. Every proposal differs, and names other voters."""
+    """Three nodes and five sentinels. Every proposal differs, and names other voters and members."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
         self.now_ms = 0
-        self.votes = {name: Vote() for name in "abcde"}
+        self.votes = {name: Vote() for name in "abcde012"}
         self.nodes = [Proposer(str(index), self.random) for index in range(3)]
         self.messages: list[tuple[int, str, Request | Report]] = []
         self.decided: dict[int, Record] = {}
-        # The latest version that any node knew when this node began to read.
-        self.reads: dict[Proposer, int] = {}
 
     def run(self) -> None:
-        for _ in range(1500):
+        for _ in range(2000):
             index = self.random.randrange(3)
             chance = self.random.random()
             if chance < 0.005:
@@ -59,13 +61,9 @@ class Voting:
         pytest.fail("proposals do not end in a healthy network")
 
     def begin(self, node: Proposer) -> None:
-        if node.record is not None and self.random.random() < 0.2:
-            self.reads[node] = max(self.decided)
-            node.read()
-            return
-        member = Member("node", str(self.now_ms))
-        voters = tuple(self.random.sample(list(self.votes), self.random.choice((3, 3, 4, 5))))
-        node.propose(Record("id", version_of(node.record) + 1, member, (member,), voters))
+        members = tuple(self.random.sample(MEMBERS, self.random.choice((1, 2, 2, 3))))
+        voters = tuple(self.random.sample("abcde", self.random.choice((3, 3, 4, 5))))
+        node.propose(Record("id", version_of(node.record) + 1, Member("node", str(self.now_ms)), members, voters))
 
     def step(self, loss: float) -> None:
         self.now_ms += 2
@@ -77,19 +75,19 @@ class Voting:
                 self.deliver(*message)
         for index, node in enumerate(self.nodes):
             if request := node.due_request(self.now_ms):
-                self.messages += [(index, name, request) for name in self.votes]
+                names = sorted(member_nodes(node.record)) if node.is_for_members() else self.votes
+                self.messages += [(index, name, request) for name in names]
 
     def deliver(self, index: int, name: str, message: Request | Report) -> None:
         if isinstance(message, Request):
             self.votes[name] = acceptor.answer(self.votes[name], message)
-            self.messages.append((index, name, Report(name, self.votes[name])))
+            self.messages.append((index, name, Report(name, self.votes[name], member=name * name.isdigit())))
             return
         node = self.nodes[index]
-        node.receive(message, self.now_ms)
-        if node.record is not None:
-            assert self.decided.setdefault(node.record.version, node.record) == node.record, "disagreement"
-        if not node.is_busy():
-            assert version_of(node.record) >= self.reads.pop(node, 0), "disagreement of a read"
+        node.receive(message, self.now_ms, lacks_voters=index == 0)
+        for record in (node.record, decided_addition(node.record, [Report(*each) for each in self.votes.items()])):
+            if record is not None:
+                assert self.decided.setdefault(record.version, record) == record, "disagreement"
 
 
 def run_all() -> int:
@@ -105,13 +103,14 @@ def test_each_version_is_decided_once() -> None:
     assert run_all() > 5 * len(SEEDS)
 
 
-_answer = acceptor.answer
+_answer, _agreed_members = acceptor.answer, Proposer._agreed_members
 MISTAKES = {
     "promise": (acceptor, "answer", lambda vote, request: _answer(attrs.evolve(vote, promised=NO_BALLOT), request)),
     "save": (acceptor, "answer", lambda vote, request: _answer(Vote(vote.decided), request)),
     "adopt": (Proposer, "_earlier_proposal", lambda _: None),
-    "majority": (Proposer, "_quorum", lambda self: len(self._voters()) // (2 if self.record else 1)),
-    "old voters decide": (Proposer, "_voters", lambda self: (self.proposal or self.record).voters),
+    "majority": (proposer, "is_majority", lambda record, voters: record and len({*voters} & {*record.voters}) > 0),
+    "a member in each quorum": (Proposer, "_agreed_members", lambda self: _agreed_members(self) or {"none"}),
+    "old voters decide": (Proposer, "_has_quorum", lambda self, _: proposer.is_majority(self.proposal, self._agreed)),
 }
 
 
@@ -131,6 +130,20 @@ def test_the_first_version_needs_all_its_voters() -> None:
         for name in names:
             node.receive(Report(name, acceptor.answer(Vote(), request)), 1000 * now_ms)
     assert node.record == RECORD
+
+
+@pytest.mark.parametrize(
+    ("names", "lacks_voters", "is_quorum"),
+    [("ab0", False, True), ("abc", False, False), ("a01", False, False), ("01", True, True), ("a0", True, False)],
+)
+def test_a_quorum_is_most_voters_with_a_member_or_all_members(names, lacks_voters, is_quorum) -> None:
+    record = attrs.evolve(RECORD, members=MEMBERS[:2])
+    node = Proposer("n", Random(1), record)
+    node.propose(record.successor(MEMBER, MEMBERS[:1]))
+    vote = acceptor.answer(Vote(record), node.due_request(0))
+    for name in names:
+        node.receive(Report(name, vote, member=name), 0, lacks_voters=lacks_voters)
+    assert node.has_promises() == is_quorum
 
 
 def test_a_proposal_goes_on_if_the_clock_is_set_back() -> None:

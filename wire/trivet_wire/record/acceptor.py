@@ -1,8 +1,8 @@
-"""A sentinel's part of the voting on a record.
+"""A voter's part of the voting on a record.
 
 learn     A later decided version replaces the known one. The voting on its successor begins.
 compare   A request that is based on an earlier version changes nothing. The answer tells the later one.
-promise   After a ballot, the sentinel takes part in no lower one.
+promise   After a ballot, the voter takes part in no lower one.
 accept    It keeps the proposal of the highest ballot, and shows it to every later proposer.
 save      The caller saves the vote before any node hears of it.
 """

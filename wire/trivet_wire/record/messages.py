@@ -1,7 +1,8 @@
 """The record, the two messages about it, and their form as one line of JSON.
 
 A sentinel sends `REPLCONF RECORD report` to a node. From then on the node may push `[record, group, request]` on
-that connection, between two replies. Readers ignore fields that they do not know. Parse functions raise ValueError.
+that connection, between two replies. The nodes of a cluster exchange the same two messages over their bus.
+Readers ignore fields that they do not know. Parse functions raise ValueError.
 """
 
 import json
@@ -21,7 +22,12 @@ _OPTIONAL: Final = (
     "working_primary",
     "misses_primary",
     "derives_limits",
+    "replaces_voters",
+    "member",
+    "primary_silent_ms",
 )
+# The random part of a voter's name begins with this if the voter is a node.
+NODE_MARK: Final = "node"
 
 _T = TypeVar("_T")
 
@@ -76,7 +82,7 @@ class Watermark(NamedTuple):
 
 @attrs.frozen
 class Vote:
-    """What a sentinel saves: the latest decided record that it knows, and its part in deciding the next version."""
+    """What a voter saves: the latest decided record that it knows, and its part in deciding the next version."""
 
     decided: Record | None = None
     promised: Ballot = NO_BALLOT
@@ -99,9 +105,9 @@ class Request:
 
 @attrs.frozen
 class Report:
-    """From a sentinel, about one group: after each request, and whenever a field changes."""
+    """From a sentinel or a node, about one shard: after each request, and whenever a field changes."""
 
-    # The sentinel's ID, a hyphen, and a random number that is saved and lost together with its votes.
+    # The sender's ID, a hyphen, and a random number that is saved and lost together with its votes.
     voter: str
     vote: Vote
     group: str = ""
@@ -122,6 +128,11 @@ class Report:
     watermark: Watermark | None = attrs.field(default=None, eq=False)
     # No user has chosen `down_after_ms`, so it is only the longest limit of silence: see silence.py.
     derives_limits: bool = False
+    # The sentinel's `replace-lost-voters`. None from a sentinel of 0.11.
+    replaces_voters: bool | None = None
+    # From a node: its ID in records, and in the answer to an alert, for how long the primary has owed it an answer.
+    member: str = ""
+    primary_silent_ms: int = 0
 
 
 def version_of(record: Record | None) -> int:
@@ -132,6 +143,10 @@ def members_of(record: Record | None) -> tuple[Member, ...]:
     return () if record is None else record.members
 
 
+def member_nodes(record: Record | None) -> set[str]:
+    return {member.node for member in members_of(record)}
+
+
 def later(known: Watermark | None, told: Watermark | None) -> Watermark | None:
     """Return the later one of two watermarks of the same record; `told` if they are at the same point."""
     return known if told is None or (known is not None and known[:2] > told[:2]) else told
@@ -139,6 +154,10 @@ def later(known: Watermark | None, told: Watermark | None) -> Watermark | None:
 
 def sentinel_id(voter: str) -> str:
     return voter.partition("-")[0]
+
+
+def is_node(voter: str) -> bool:
+    return voter.partition("-")[2].startswith(NODE_MARK)
 
 
 def encode(value: Record | Request | Report) -> str:

@@ -36,7 +36,8 @@ class Deployment:
 
     `replicas` is for the first shard; the others have one. Without `appendfsync`, nodes have no append-only file.
     `settings` go to all nodes, and `sentinel_lines` to all sentinels. With `has_priorities`, `replica-priority` prefers
-    the earlier nodes of a shard. `shipped` names the configuration in SHIPPED whose settings and timeouts apply.
+    the earlier nodes of a shard. Without `names_mode`, the nodes must find `mode` themselves.
+    `shipped` names the configuration in SHIPPED whose settings and timeouts apply.
     """
 
     shards: int = 0
@@ -48,6 +49,7 @@ class Deployment:
     sentinel_lines: tuple[str, ...] = ()
     has_priorities: bool = False
     shipped: str | None = None
+    names_mode: bool = True
 
     @property
     def configuration(self) -> Configuration:
@@ -76,7 +78,8 @@ class Deployment:
         storage = storage if self.has_files else "no files"
         replicas = f"{self.replicas} replicas{' with priorities' * self.has_priorities}"
         origin = f", the settings of `{self.shipped}`" if self.shipped else ""
-        return f"{nodes}, {replicas}, {self.sentinels} sentinels, {self.mode}, {storage}{origin}"
+        mode = self.mode if self.names_mode else f"{self.mode} by itself"
+        return f"{nodes}, {replicas}, {self.sentinels} sentinels, {mode}, {storage}{origin}"
 
 
 class System:
@@ -124,6 +127,8 @@ class System:
             "appendfsync": shape.appendfsync or "everysec",
             "enable-debug-command": "yes",
         }
+        if not shape.names_mode and not (self.was_sync and self.was_async):
+            del settings["replication-mode"]
         if not shape.appendfsync:
             settings |= {"appendonly": "no", "save": "2 1"}
         if shape.has_priorities:
@@ -218,6 +223,11 @@ class System:
             sentinel.start()
         self.world.run(1)
         self.wait_until_whole()
+        if self.sentinels:
+            self.expect(
+                lambda: not any(node.server.synchronous.voting.has_node_voters() for node in self.nodes),
+                "the sentinels to vote",
+            )
         for server in self.servers:
             server.storage.sync_all()
 

@@ -46,6 +46,8 @@ def forget(server: Server, client: Client, arguments: list[bytes]) -> None:
     """CLUSTER FORGET node-id."""
     administration.forget_node(cluster_state(server), as_text(arguments[2]))
     commit(server)
+    # The node may have been a voter.
+    synchronous.advance(server)
     client.reply.ok()
 
 
@@ -60,6 +62,7 @@ def reset(server: Server, client: Client, arguments: list[bytes]) -> None:
     if state.myself.is_primary() and server.keyspace.size() != 0:
         raise CommandError(b"ERR CLUSTER RESET can't be called with master nodes containing keys")
     administration.reset(state, kind != b"soft", redirects=kind == b"redirect")
+    synchronous.leave_cluster(server)
     commit(server)
     receipts.end_all(server)
     # The indexes belong to the cluster that this node leaves. Only that is propagated, not CLUSTER RESET.
@@ -92,8 +95,7 @@ def failover(server: Server, client: Client, arguments: list[bytes]) -> None:
         divergence.refuse_promotion(server)
     require_loaded(server)
     synchronous.require_member(server)
-    if option and synchronous.promote(server):
-        client.reply.ok()
+    if option and synchronous.promote(server, client):
         return
     if option == b"takeover":
         administration.take_over_shard(state, epoch, is_by_sentinel=is_by_sentinel)

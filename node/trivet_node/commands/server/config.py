@@ -159,6 +159,8 @@ def _sync_failure(server: Server, changed: list[str]) -> tuple[str, str] | None:
     if not concerned or not (server.config.replication_mode == "sync" or machine.is_listed()):
         return None
     reason = sync_conflict(server.config)
+    if reason and "replication_mode" not in changed:
+        reason += ". First set replication-mode async on all nodes of the shard"
     if not reason and "replication_mode" in changed and not machine.members():
         reason = synchronous.missing_sentinels(server)
     return (concerned[0], reason) if reason else None

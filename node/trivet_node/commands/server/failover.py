@@ -8,7 +8,7 @@ from trivet_node.commands.arguments import integer, option
 from trivet_node.replication.failover import Failover, is_at
 from trivet_node.replication.replicas import ONLINE
 from trivet_node.server.failover import recovery
-from trivet_node.server.failover.failover import abort, is_under_way, members_among_targets, start
+from trivet_node.server.failover.failover import abort, is_under_way, members_among_targets, outsiders, start
 from trivet_node.server.replication.replica import require_loaded
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import driver as synchronous
@@ -19,8 +19,7 @@ def failover(server: Server, client: Client, arguments: list[bytes]) -> None:
     """FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]. Only in Trivet: FAILOVER ACCEPT-LOSS."""
     if len(arguments) == 2 and option(arguments[1]) == b"ACCEPT-LOSS":
         require_loaded(server)
-        if not synchronous.promote(server, accepts_loss=True):
-            raise CommandError(b"ERR FAILOVER ACCEPT-LOSS needs a shard with synchronous replication.")
+        synchronous.accept_loss(server)
         client.reply.ok()
         return
     if server.config.cluster_enabled:
@@ -80,8 +79,13 @@ def _check(server: Server, wanted: Failover) -> None:
             raise CommandError(b"ERR FAILOVER target HOST and PORT is not a replica.")
         if targets[0].state != ONLINE:
             raise CommandError(b"ERR FAILOVER target replica is not online.")
-    if server.synchronous.in_sync.members() and not members_among_targets(server, wanted):
-        raise CommandError(b"ERR FAILOVER requires a target that is a member of the in-sync set.")
+    if server.synchronous.in_sync.members() and not (
+        members_among_targets(server, wanted) or outsiders(server, wanted)
+    ):
+        raise CommandError(
+            b"ERR FAILOVER requires a target that is a member of the in-sync set. "
+            b"To hand over to a server that cannot be one, first set replication-mode async"
+        )
 
 
 COMMANDS: Final[tuple[Command, ...]] = (Command("failover", -1, failover, ADMIN | NOSCRIPT | STALE),)

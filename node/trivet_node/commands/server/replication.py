@@ -1,5 +1,6 @@
 """REPLICAOF, PSYNC, ROLE, WAIT and WAITAOF. (Redis: replication.c.)"""
 
+from functools import partial
 from typing import Final
 
 from trivet_node.clients.client import IN_TRANSACTION, REPLICA, Client
@@ -71,7 +72,9 @@ def _become_primary(server: Server, client: Client) -> None:
         promotion.check_order(server, client)
     client.order = b""
     require_loaded(server)
-    if not synchronous.promote(server) and server.role.is_replica:
+    if synchronous.promote(server, client):
+        return
+    if server.role.is_replica:
         server.log.notice(f"This node becomes a primary, because of REPLICAOF NO ONE from '{_describe(client)}'")
         roles.become_primary(server, Cause.REPLICAOF)
         recovery.end(server)
@@ -86,8 +89,12 @@ def _become_replica(server: Server, client: Client, arguments: list[bytes]) -> N
         raise CommandError(b"ERR Invalid master port")
     host = arguments[1].decode(errors="surrogateescape")
     if server.synchronous.in_sync.state is State.LEADS:
-        synchronous.read_configuration(server)
-        raise CommandError(b"ERR This node is the primary of an in-sync set. Use FAILOVER, or replication-mode async")
+        synchronous.step_down(server, client, partial(_replicate, server, client, host, port))
+    else:
+        _replicate(server, client, host, port)
+
+
+def _replicate(server: Server, client: Client, host: str, port: int) -> None:
     recovery.end(server)
     primary_link = server.replication.primary_link
     is_same = primary_link is not None and primary_link.host.lower() == host.lower() and primary_link.port == port

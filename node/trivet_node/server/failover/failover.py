@@ -20,19 +20,20 @@ from trivet_node.clients.client import CLOSE_AFTER_REPLY
 from trivet_node.clients.pause import BY_FAILOVER, NO_END_MS
 from trivet_node.replication.failover import IN_PROGRESS, NONE, WAITS_FOR_SYNC, Failover, is_synced
 from trivet_node.replication.member_messages import Farewell
-from trivet_node.replication.replicas import Replica
+from trivet_node.replication.replicas import ONLINE, Replica
 from trivet_node.replication.role import Cause
 from trivet_node.server.connections import pause
 from trivet_node.server.failover import roles
 from trivet_node.server.replication.sentinels import report_change
 from trivet_node.server.replication.wait import request_acknowledgements
 from trivet_node.server.state import Server
-from trivet_node.server.synchronous import output_commit
+from trivet_node.server.synchronous import mode, output_commit
 from trivet_node.server.synchronous.machine.in_sync_set import member_name
 from trivet_wire.host.steps import declare_step
 
 # For so long after it has stepped down, this node refuses REPLICAOF. Redis refuses it until FAILOVER ABORT.
 _TARGET_PATIENCE_MS: Final = 5000
+_GIVES_WAY_MS: Final = 1000
 
 _PAUSED: Final = declare_step("FAILOVER: the primary has paused writes")
 _INVITES: Final = declare_step("sync: the primary asks a member to take over")
@@ -58,6 +59,9 @@ def check_progress(server: Server) -> None:
     if server.synchronous.in_sync.members():
         _invite_member(server, failover)
         return
+    if failover.is_due:
+        _hand_over(server, failover, failover.host or "", failover.port)
+        return
     if failover.is_late(server.stopwatch.clock.monotonic_ms()):
         if failover.is_forced:
             server.log.notice(f"FAILOVER to {failover.name()} time out exceeded, failing over.")
@@ -76,6 +80,12 @@ def members_among_targets(server: Server, failover: Failover) -> list[Replica]:
     """Return the connected members of the in-sync set that `failover` may promote."""
     names = [member_name(member) for member in server.synchronous.in_sync.members()]
     return [one for one in server.replication.replicas.connected if failover.is_target(one) and one.member in names]
+
+
+def outsiders(server: Server, failover: Failover) -> list[Replica]:
+    """Return the targets that cannot become members, such as Redis. A mode that no user has chosen ends for them."""
+    online = [] if mode.is_chosen(server) else server.replication.replicas.in_state(ONLINE)
+    return [one for one in online if failover.is_target(one) and one.listening_port and mode.why_no_member(one)]
 
 
 def _invite_member(server: Server, failover: Failover) -> None:
@@ -97,8 +107,22 @@ def _invite_member(server: Server, failover: Failover) -> None:
             server.close_client(replica.client, CLOSE_AFTER_REPLY)
             server.reach(_INVITES)
             return
-    if is_late or not members:
+    if not members and outsiders(server, failover):
+        _end_mode_for_outsider(server, failover, is_late)
+    elif is_late or not members:
         abort(server, "No member of the in-sync set has caught up")
+
+
+def _end_mode_for_outsider(server: Server, failover: Failover, is_late: bool) -> None:
+    """Writes stay paused until the target has taken over, so the end of the mode loses none."""
+    for replica in outsiders(server, failover):
+        if (is_late and failover.is_forced) or (not is_late and is_synced(replica, server.replication.history.offset)):
+            failover.host, failover.port, failover.is_due = replica.host(), replica.listening_port, True
+            server.synchronous.give_way(server.monotonic_ms + _GIVES_WAY_MS)
+            server.changes.report()
+            return
+    if is_late:
+        abort(server, "Replica never caught up before timeout")
 
 
 def replaced(server: Server) -> None:

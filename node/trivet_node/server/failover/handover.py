@@ -4,7 +4,7 @@ In a cluster it invites a replica to a manual failover (cluster/manual_failover.
 and their leader sends it FAILOVER. The node serves clients until that failover pauses writes. So a request that nobody
 follows costs clients nothing, and one that arrives late loses no write.
 
-Sentinels notice a failed disk by the error of PING. The cluster's vote needs a silent primary, so there it must ask.
+Sentinels notice a failed disk by the error of PING. Nodes that vote need a silent primary, so there it must ask.
 """
 
 from typing import Final
@@ -17,6 +17,7 @@ from trivet_node.server.checks import has_failed_disk
 from trivet_node.server.failover import failover
 from trivet_node.server.replication.sentinels import report_handover
 from trivet_node.server.state import Server
+from trivet_node.server.synchronous import bus
 from trivet_wire.pushes import HELLO_CHANNEL
 
 # After this many requests without an effect, the next replica is invited.
@@ -56,11 +57,12 @@ def leave_failed_disk(server: Server) -> None:
     if server.cluster is None:
         return
     state = server.cluster.state
-    if not has_failed_disk(server) or not state.myself.is_voter() or state.follows_record:
+    is_own_task = has_failed_disk(server) and (not state.follows_record or server.synchronous.voting.has_node_voters())
+    if not is_own_task or not state.myself.is_voter():
         state.disk_failed_ms = NEVER
         return
     now_ms = server.stopwatch.clock.monotonic_ms()
-    timeout_ms = state.options.node_timeout_ms
+    timeout_ms = bus.limits(server)[0] if state.follows_record else state.options.node_timeout_ms
     if state.disk_failed_ms == NEVER:
         state.disk_failed_ms = now_ms
         if manual_failover.has_automatic_successor(state):

@@ -14,10 +14,12 @@ from typing import Final
 
 from trivet_node.clients.client import IN_TRANSACTION, PRIMARY, UNAUTHENTICATED, Client
 from trivet_node.command import CommandError
+from trivet_node.config.in_sync import sync_conflict
 from trivet_node.keyspace.databases import replace_databases
 from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.persistence.aux_fields import earlier_ids, last_write, stream_database
 from trivet_node.persistence.rdb_reader import RdbReader
+from trivet_node.replication.member_messages import ASYNC, CONFLICT, READY
 from trivet_node.replication.primary_link import CONNECTED, PrimaryLinkState
 from trivet_node.server import cluster
 from trivet_node.server.execution import receipts
@@ -139,6 +141,9 @@ def send_acknowledgement(server: Server, primary_link: PrimaryLinkState) -> None
         request = [b"REPLCONF", b"ACK", b"%d" % (primary_link.synced_offset if is_late else offset)]
         if primary_link.synced_offset >= 0:
             request += [b"FACK", b"%d" % primary_link.synced_offset]
+        if primary_link.is_recent and not server.local_member.name:
+            is_async = server.config.replication_mode == "async"
+            request += [b"JOINS", ASYNC if is_async else CONFLICT if sync_conflict(server.config) else READY]
         primary_link.client.reply.raw(encode_command(request))
         server.mark_pending(primary_link.client)
 

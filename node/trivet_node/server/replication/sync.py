@@ -137,6 +137,9 @@ def replica_acknowledged(server: Server, replica: Replica, message: Acknowledgem
     if server.checks & CHECK_GOOD_REPLICAS != 0:
         server.changes.report()
     unblock_satisfied_waits(server)
+    if message.readiness and message.readiness != replica.readiness:
+        replica.readiness = message.readiness
+        server.tick_soon()
     if message.member:
         questions.receive_acknowledgement(server, replica, message)
 

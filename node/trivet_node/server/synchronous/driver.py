@@ -2,10 +2,11 @@
 
 start()            the data is loaded
 advance()          a setting or the role has changed
-receive_report()   a sentinel has reported
+receive_*()        a voter has reported, or another node asks for this node's vote
 tick()             time has passed
 report_watermark() the node ends
 promote()          a command wants this replica to be the primary
+accept_loss()      an operator wants that without a vote
 
 Each effect is complete before the next one begins: machine/machine.py explains their order. While the node loads data
 or runs a long script, the voting goes on, and all effects wait.
@@ -17,9 +18,9 @@ from typing import Final
 
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, CLOSING, IN_TRANSACTION, SENTINEL, SILENT, Client
 from trivet_node.cluster import slot_ledger, timeline
+from trivet_node.cluster.nodes import new_id
 from trivet_node.cluster.state import SAVE_DURABLY
 from trivet_node.command import CommandError
-from trivet_node.config.in_sync import sync_conflict
 from trivet_node.replication.member_messages import Farewell
 from trivet_node.replication.primary_link import HANDSHAKE
 from trivet_node.replication.role import Cause
@@ -30,23 +31,35 @@ from trivet_node.server.failover import failover, recovery, roles
 from trivet_node.server.persistence import full_disk
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
-from trivet_node.server.synchronous import facts, output_commit, questions, state_file, timing
+from trivet_node.server.synchronous import (
+    bus,
+    facts,
+    mode,
+    output_commit,
+    own_votes,
+    questions,
+    role_waits,
+    state_file,
+    timing,
+    watch,
+)
 from trivet_node.server.synchronous.machine import effects
 from trivet_node.server.synchronous.machine.effects import Action, Effect
 from trivet_node.server.synchronous.machine.identity import Start
 from trivet_node.server.synchronous.machine.in_sync_set import State, member_name
+from trivet_node.server.synchronous.machine.voter import MEMBER_LINK, OWN_LINK
 from trivet_node.server.synchronous.shard_claim import claim_shard
 from trivet_wire import errors
 from trivet_wire.addresses import host_and_port, parse_address
 from trivet_wire.host.steps import declare_step
 from trivet_wire.pushes import encode_message
-from trivet_wire.record.messages import PUSH, VOTERS_MIN, Member, Record, Report, encode
+from trivet_wire.record.messages import PUSH, VOTERS_MIN, Record, Report, Request, encode, parse_report, parse_request
 
 _ASKS_TO_ACCEPT: Final = declare_step("sync: a node asks a sentinel to accept its proposal")
 
 
 def start(server: Server, found: Start) -> bool:
-    """Return whether the sentinels decide when this node serves. Raises OSError if the state file cannot be written."""
+    """Return whether the voters decide when this node serves. Raises OSError if the state file cannot be written."""
     if found.saved.node_id:
         state_file.restore(server, found)
     server.synchronous.start(server.stopwatch.clock.monotonic_ms(), has_files=found.has_files)
@@ -56,17 +69,16 @@ def start(server: Server, found: Start) -> bool:
 
 def advance(server: Server) -> None:
     """Do all that follows from the present configuration, settings and acknowledgements."""
-    machine = server.synchronous
+    machine, now_ms = server.synchronous, facts.now_ms(server)
     machine.skip_step()
-    _adopt_mode(server)
+    if server.cluster is not None or machine.voting.links() or machine.voting.decided() is not None:
+        _observe_voters(server)
+    mode.adopt(server, now_ms)
     may_act = server.checks & (CHECK_LOADING | CHECK_BUSY) == 0 and server.shutdown.state != FINISHED
     if may_act and machine.rests(server.config.replication_mode == "sync"):
+        # Each tick of most nodes comes here.
         _forget_ledger(server)
-        if not machine.voting.may_push():
-            # Each tick of most nodes ends here. Whoever needs the reports of the sentinels observes them first.
-            return
         may_act = False
-    _observe_sentinels(server)
     if may_act:
         cluster.carry_out_deferred(server)
         machine.observe(facts.collect(server))
@@ -74,9 +86,10 @@ def advance(server: Server) -> None:
             _carry_out(server, effect)
         server.changes.report()
         _assert_rules(server)
-    _push_requests(server)
+        role_waits.end_waits(server)
+    has_news = _push_requests(server)
     if may_act:
-        machine.end_step(server.changes.count)
+        machine.end_step(server.changes.count, is_waiting=has_news or bus.awaits_reports(server, now_ms))
         if (due_ms := machine.due_ms()) is not None:
             server.drivers.cron.tick_by(due_ms)
 
@@ -84,78 +97,131 @@ def advance(server: Server) -> None:
 def receive_report(server: Server, client: Client, report: Report) -> None:
     """The reply to the report must be complete, because requests may follow it."""
     client.flags |= SENTINEL
-    _observe_sentinels(server)
-    server.synchronous.voting.receive(client.id, report, server.stopwatch.clock.monotonic_ms())
+    _observe_voters(server)
+    server.synchronous.receive(client.id, report, facts.now_ms(server))
     advance(server)
+
+
+def receive_from_bus(server: Server) -> None:
+    """Take the messages in the cluster's inbox: requests on the links that others have opened, and reports."""
+    assert server.cluster is not None
+    inbox, now_ms, has_reports = server.cluster.state.record_inbox, facts.now_ms(server), False
+    while inbox:
+        link, message = inbox.popleft()
+        try:
+            content = (parse_request if link < 0 else parse_report)(message.payload[1])
+        except ValueError as error:
+            server.log.warning(f"Ignoring a message of node {message.sender.id} about a shard configuration: {error}")
+            continue
+        if isinstance(content, Request):
+            silent_ms = bus.check_primary(server, message.sender.primary_id, now_ms) if content.misses_primary else 0
+            own_votes.receive(server, link, message.payload[0].decode(errors="replace"), content, silent_ms)
+        else:
+            server.synchronous.receive(-link, content, now_ms)
+        has_reports |= link > 0 or message.sender.shard_id == facts.shard_id(server)
+    if has_reports:
+        _take_over_if_due(server)
+        advance(server)
+    _save_votes(server)
+
+
+def receive_from_primary(server: Server, request: Request) -> None:
+    """Take a request on the link of shell/vote_link.py."""
+    if request.decided is not None and server.synchronous.voting.proposer.concerns(request.decided):
+        own_votes.receive(server, MEMBER_LINK, "", request)
+        advance(server)
 
 
 def tick(server: Server) -> None:
     if timing.is_step_due(server):
         advance(server)
+    _save_votes(server)
     if server.held_replies.is_on:
         questions.schedule_heartbeat(server)
-        _probe_silent_members(server)
+        watch.probe_silent_members(server)
         if server.monotonic_ms >= server.synchronous.watermark_due_ms:
             report_watermark(server)
-    elif server.local_member.name:
-        _watch_primary(server)
+    elif server.synchronous.in_sync.state is State.FOLLOWS:
+        has_nodes = server.cluster is not None and server.synchronous.voting.has_node_voters()
+        if watch.alert_nodes(server) if has_nodes else watch.alert_sentinels(server):
+            _push_requests(server)
+
+
+def _take_over_if_due(server: Server) -> None:
+    if watch.has_primary_failed(server, facts.now_ms(server)) and not full_disk.disk_error(server):
+        if not server.synchronous.in_sync.is_member():
+            server.synchronous.voting.learn_addition()
+        else:
+            server.log.notice("The primary does not answer most voters either. Taking over")
+            server.synchronous.in_sync.request_promotion()
 
 
 def report_watermark(server: Server) -> None:
-    """Tell the sentinels how far the shard has come, if that has changed."""
+    """Tell the voters how far the shard has come, if that has changed."""
     history = server.replication.history
     if timing.is_watermark_due(server) and (offset := server.held_replies.stored_write_end(history.last_write)) >= 0:
         server.synchronous.note_stored(offset, history.lineage(history.offset), server.monotonic_ms)
         _push_requests(server)
 
 
-def _probe_silent_members(server: Server) -> None:
-    acknowledgements, now_ms = server.held_replies.acknowledgements, server.monotonic_ms
-    for name in acknowledgements.awaited:
-        progress = acknowledgements.progress[name]
-        replica, limit_ms = progress.replica, progress.probe_limit_ms(now_ms)
-        if replica is not None and limit_ms != 0 and server.synchronous.voting.derives_limits():
-            answered = partial(progress.note_life, now_ms)
-            # An announced name would need a lookup, which can fail while the host works.
-            server.drivers.host_probes.start(replica.client.host(), replica.listening_port, limit_ms, answered)
+def promote(server: Server, client: Client) -> bool:
+    """Ask the voters for the primary's role, and reply. Return False if the mode is off. Raises CommandError."""
+    in_sync = server.synchronous.in_sync
+    advance(server)
+    if not in_sync.members():
+        return False
+    require_member(server)
+    _require_disk(server)
+    in_sync.request_promotion()
+    advance(server)
+
+    def has_won() -> bool:
+        return server.role.is_primary and in_sync.state is not State.PROMOTING
+
+    if has_won() or not role_waits.may_wait(server, client):
+        client.reply.ok()
+    else:
+        role_waits.wait(server, client, has_won, client.reply.ok)
+    return True
 
 
-def _watch_primary(server: Server) -> None:
-    """Alert the voters if a heartbeat is overdue. They ask an idle primary too seldom to notice its silence soon."""
-    link, member, voting = server.role.link, server.local_member, server.synchronous.voting
-    if link is None or link.client is None:
-        return
-    if server.monotonic_ms >= member.alert_due_ms(link.contact_ms()):
-        member.note_alert(server.monotonic_ms)
-        if voting.derives_limits():
-            voting.alert()
-            _push_requests(server)
-    if member.is_primary_in_use():
-        server.drivers.cron.tick_by(member.alert_due_ms(link.contact_ms()))
-
-
-def read_configuration(server: Server) -> None:
-    """Ask a majority of the sentinels for versions that this node has missed."""
-    server.synchronous.voting.proposer.read()
-    server.synchronous.skip_step()
-    _push_requests(server)
-
-
-def promote(server: Server, accepts_loss: bool = False) -> bool:
-    """Ask the sentinels for the primary's role. Return False if they do not decide that. Raises CommandError."""
+def accept_loss(server: Server) -> None:
+    """Make this node the primary and the only member, without a vote. Raises CommandError."""
     advance(server)
     if not server.synchronous.in_sync.members():
-        return False
-    if accepts_loss and not server.config.appendonly:
+        raise CommandError(b"ERR FAILOVER ACCEPT-LOSS needs a shard with synchronous replication.")
+    if not server.config.appendonly:
         raise CommandError(b"ERR The shard replicates synchronously, which needs 'appendonly yes'")
-    if not accepts_loss:
-        require_member(server)
+    _require_disk(server)
+    server.synchronous.accept_loss()
+    advance(server)
+
+
+def _require_disk(server: Server) -> None:
     if server.role.is_replica and (reason := full_disk.disk_error(server)):
         # This node could not lead, and without its answers the primary could not even serve reads.
         raise CommandError(f"MISCONF This node cannot write its files: {reason}".encode())
-    server.synchronous.in_sync.request_promotion(accepts_loss)
-    advance(server)
-    return True
+
+
+def step_down(server: Server, client: Client, become_replica: Callable[[], None]) -> None:
+    """End the mode of this serving primary, and then call `become_replica`, which replies. Raises CommandError."""
+    if mode.is_chosen(server) or not role_waits.may_wait(server, client):
+        raise CommandError(b"ERR This node is the primary of an in-sync set. Use FAILOVER, or replication-mode async")
+    in_sync = server.synchronous.in_sync
+    server.synchronous.give_way(facts.now_ms(server) + role_waits.WAIT_MS)
+    role_waits.wait(server, client, lambda: in_sync.state is not State.LEADS, become_replica)
+    server.tick_soon()
+
+
+def leave_cluster(server: Server) -> None:
+    """Call this after CLUSTER RESET."""
+    assert server.cluster is not None
+    if server.synchronous.voting.has_node_voters():
+        # Its voters are no nodes of its cluster any more, so it must begin another shard.
+        state = server.cluster.state
+        state.myself.shard_id = new_id(state.random)
+    own_votes.reset(server)
+    server.tick_soon()
 
 
 def receive_farewell(server: Server, farewell: Farewell) -> None:
@@ -174,8 +240,9 @@ def require_member(server: Server) -> None:
     """Raise CommandError if the shard has an in-sync set without this node."""
     in_sync = server.synchronous.in_sync
     if in_sync.members() and not in_sync.is_member():
-        # The primary may have failed while it added this node.
-        read_configuration(server)
+        server.synchronous.voting.learn_addition()
+        advance(server)
+    if in_sync.members() and not in_sync.is_member():
         raise CommandError(
             b"ERR This node is no member of the in-sync set, and may lack acknowledged writes. "
             b"While its primary works, wait until INFO shows sync_is_member:1. "
@@ -193,15 +260,22 @@ def leave_former_primary(server: Server, former: Record | None) -> bool:
         return False
     is_replaced = current.primary not in (former.primary, server.synchronous.in_sync.myself)
     if is_replaced and former.primary.address == host_and_port(link.host, link.port):
-        _follow(server, current.primary)
+        _follow(server, current.primary.address)
     return server.role.link is not link
+
+
+def follow_configured_primary(server: Server, address: str) -> None:
+    """Call this with the present address of the configured primary. It can differ from the recorded one."""
+    if server.cluster is None and server.synchronous.in_sync.state is State.FOLLOWS:
+        _follow(server, address)
 
 
 def missing_sentinels(server: Server) -> str:
     """Return why this primary cannot switch the mode on; empty if it can, and on nodes that sentinels need not know."""
-    _observe_sentinels(server)
-    count = len(server.synchronous.voting.reports())
-    if count >= VOTERS_MIN or server.role.is_replica or facts.lacks_slots(server):
+    _observe_voters(server)
+    count = len(server.synchronous.voting.sentinels())
+    may_nodes_vote = server.cluster is not None and not bus.obstacle(server)
+    if count >= VOTERS_MIN or may_nodes_vote or server.role.is_replica or facts.lacks_slots(server):
         return ""
     return f"synchronous replication needs {VOTERS_MIN} sentinels of Trivet, and {count} monitor this node"
 
@@ -215,19 +289,7 @@ def check_invariants(server: Server) -> None:
 
 def note_named_mode(server: Server) -> None:
     """Call this when the user has set `replication-mode`: the node no longer follows its shard's mode."""
-    machine = server.synchronous
-    machine.is_mode_adopted = False
-
-
-def _adopt_mode(server: Server) -> None:
-    """Give a node that names no mode that of its shard.
-
-    CONFIG REWRITE then stores `sync`. Otherwise a primary that has lost its data files would serve at once, and empty.
-    """
-    config, machine = server.config, server.synchronous
-    if machine.is_mode_adopted or not config.replication_mode:
-        machine.is_mode_adopted = machine.is_shard_synchronous() and not sync_conflict(config)
-        config.replication_mode = "sync" if machine.is_mode_adopted else ""
+    server.synchronous.adopt_mode(False)
 
 
 def _assert_rules(server: Server) -> None:
@@ -252,22 +314,56 @@ def _assert_rules(server: Server) -> None:
         assert others <= set(held.acknowledgements.awaited), "remove late, add early: all possible members are awaited"
 
 
-def _observe_sentinels(server: Server) -> None:
-    voting = server.synchronous.voting
-    clients = [server.clients.get(client_id) for client_id in voting.client_ids()]
-    voting.observe(facts.shard_id(server), [one.id for one in clients if one is not None and one.flags & CLOSING == 0])
+def _observe_voters(server: Server) -> None:
+    """Forget the reports on closed links, and ask the nodes whose reports are missing."""
+    machine, voting, now_ms = server.synchronous, server.synchronous.voting, facts.now_ms(server)
+    clients = [server.clients.get(link) for link in voting.links() if link > 0]
+    links = [one.id for one in clients if one is not None and one.flags & CLOSING == 0]
+    if machine.belongs_to(facts.shard_id(server)):
+        links += [] if server.cluster is None else bus.ask_voters(server, server.cluster.state, now_ms)
+        if machine.needs_own_vote():
+            links.append(OWN_LINK)
+            if not voting.has_report(OWN_LINK):
+                voting.ask(OWN_LINK)
+    voting.observe(facts.shard_id(server), links, now_ms)
+    if server.cluster is None:
+        link = server.role.link
+        is_needed = link is not None and link.is_recent and voting.lacks_voters() and machine.in_sync.is_listed()
+        server.drivers.vote_link.connect((link.host, link.port) if link is not None and is_needed else None)
 
 
-def _push_requests(server: Server) -> None:
-    machine, now_ms = server.synchronous, server.stopwatch.clock.monotonic_ms()
-    for client_id, group, request in machine.voting.take_pushes(now_ms, machine.may_ask_to_accept()):
-        client = server.clients.get(client_id)
-        # The sentinel may not read, or the request could become a part of the reply to EXEC. The proposer repeats it.
-        if client is not None and client.unsent_bytes == 0 and client.flags & IN_TRANSACTION == 0:
-            client.reply.push_encoded(encode_message([PUSH, group.encode(), encode(request).encode()]))
-            server.mark_pending(client)
-            if request.proposal is not None:
+def _push_requests(server: Server) -> bool:
+    """Send the requests that are due. Return whether this node's own vote has changed what it knows."""
+    machine, now_ms, shard_id = server.synchronous, facts.now_ms(server), facts.shard_id(server)
+    before = machine.voting.decided()
+    while machine.voting.may_push() and (pushes := machine.voting.take_pushes(now_ms, machine.may_ask_to_accept())):
+        for link, group, request in pushes:
+            if link > 0:
+                _push_to_client(server, server.clients.get(link), group, request)
+            elif not machine.belongs_to(shard_id):
+                continue
+            elif link == OWN_LINK:
+                primary_id = "" if server.cluster is None else server.cluster.state.myself.primary_id
+                is_alert = request.misses_primary and server.cluster is not None
+                silent_ms = bus.check_primary(server, primary_id, now_ms) if is_alert else 0
+                own_votes.receive(server, OWN_LINK, shard_id, request, silent_ms)
+            else:
+                bus.send(server, -link, shard_id, request)
+            if request.proposal is not None and link != OWN_LINK:
                 server.reach(_ASKS_TO_ACCEPT)
+    _save_votes(server)
+    return machine.voting.decided() is not before
+
+
+def _push_to_client(server: Server, client: Client | None, group: str, request: Request) -> None:
+    # The sentinel may not read, or the request could become a part of the reply to EXEC. The proposer repeats it.
+    if client is not None and client.unsent_bytes == 0 and client.flags & IN_TRANSACTION == 0:
+        client.reply.push_encoded(encode_message([PUSH, group.encode(), encode(request).encode()]))
+        server.mark_pending(client)
+
+
+def _save_votes(server: Server) -> None:
+    own_votes.save_if_due(server, partial(advance, server))
 
 
 def _carry_out(server: Server, effect: Effect) -> None:
@@ -300,7 +396,7 @@ def _change_primary(server: Server, configuration: Record) -> None:
             )
     elif not is_myself and (server.role.link is None or server.role.link.state != HANDSHAKE):
         # A handshake may be with the new primary, under another name: its answer decides.
-        _follow(server, configuration.primary)
+        _follow(server, configuration.primary.address)
         server.synchronous.observe(facts.collect(server))
 
 
@@ -330,10 +426,10 @@ def _take_role(server: Server, leads: bool, has_members: bool) -> None:
     server.synchronous.observe(facts.collect(server))
 
 
-def _follow(server: Server, primary: Member) -> None:
+def _follow(server: Server, primary: str) -> None:
     """Replicate a new primary outside a cluster. If its address has changed meanwhile, the sentinels correct that."""
     try:
-        address = parse_address(primary.address)
+        address = parse_address(primary)
     except ValueError:
         return
     link = server.replication.primary_link

@@ -6,6 +6,7 @@ from trivet_node.persistence.aof import ON
 from trivet_node.replication.failover import IN_PROGRESS
 from trivet_node.server.failover import recovery
 from trivet_node.server.state import Server
+from trivet_node.server.synchronous import mode
 from trivet_node.server.synchronous.machine.acknowledgements import Progress
 from trivet_node.server.synchronous.machine.effects import NodeFacts
 from trivet_node.server.synchronous.machine.in_sync_set import Peer
@@ -16,17 +17,19 @@ from trivet_wire.silence import NO_LIMIT_MS
 
 def collect(server: Server) -> NodeFacts:
     config, replication = server.config, server.replication
-    is_primary = server.role.is_primary
+    is_primary, derives_limits = server.role.is_primary, server.synchronous.voting.derives_limits()
+    progress = server.held_replies.acknowledgements.progress
     return NodeFacts(
-        now_ms=server.stopwatch.clock.monotonic_ms(),
+        now_ms=now_ms(server),
         is_primary=is_primary,
         offset=replication.history.offset,
         address=_own_address(server),
         shard_id=shard_id(server),
-        is_mode_on=config.replication_mode == "sync" or _has_rival(server),
+        is_mode_on=(config.replication_mode == "sync" and not mode.gives_way(server, now_ms(server)))
+        or _has_rival(server),
         may_take_over=config.replica_priority != 0,
         min_replicas=config.min_replicas_to_write if is_primary and config.min_replicas_max_lag else 0,
-        peers=tuple(_peer(server, *item) for item in server.held_replies.acknowledgements.progress.items()),
+        peers=tuple(_peer(server, name, each, derives_limits) for name, each in progress.items()),
         granted_until_ms=server.local_member.granted_until_ms,
         obstacle=_obstacle(server),
         has_diverged=replication.divergence != "",
@@ -36,6 +39,10 @@ def collect(server: Server) -> NodeFacts:
         is_stopping=server.shutdown.is_waiting(),
         peers_seen_ms=server.held_replies.now_ms,
     )
+
+
+def now_ms(server: Server) -> int:
+    return server.stopwatch.clock.monotonic_ms()
 
 
 def shard_id(server: Server) -> str:
@@ -73,17 +80,15 @@ def _awaits_replicas(server: Server) -> bool:
     return server.cluster.state.loaded_history_id != "" and server.cluster.state.must_keep_replicas()
 
 
-def _peer(server: Server, name: str, progress: Progress) -> Peer:
+def _peer(server: Server, name: str, progress: Progress, derives_limits: bool) -> Peer:
     node, _, data_id = name.partition(".")
-    replica, now_ms = progress.replica, server.held_replies.now_ms
+    replica, seen_ms = progress.replica, server.held_replies.now_ms
     address = "" if replica is None else host_and_port(replica.host(), replica.listening_port)
     return Peer(
         Member(node, data_id, address),
-        late_ms=progress.late_ms(now_ms),
-        silent_ms=progress.silent_ms(now_ms),
-        silence_limit_ms=progress.silence_limit.limit_ms()
-        if server.synchronous.voting.derives_limits()
-        else NO_LIMIT_MS,
+        late_ms=progress.late_ms(seen_ms),
+        silent_ms=progress.silent_ms(seen_ms),
+        silence_limit_ms=progress.silence_limit.limit_ms() if derives_limits else NO_LIMIT_MS,
         is_connected=replica is not None
         and replica.knows_who_leads
         and data_id != ""
@@ -97,7 +102,7 @@ def _own_address(server: Server) -> str:
     if server.cluster is not None and server.cluster.state.myself.host:
         return host_and_port(server.cluster.state.myself.host, server.cluster.state.myself.port)
     config = server.config
-    clients = [server.clients[number] for number in server.synchronous.voting.client_ids() if number in server.clients]
+    clients = [server.clients[number] for number in server.synchronous.voting.links() if number in server.clients]
     hosts = [_host_of(one.local_address) for one in clients if not came_through_unix_socket(one.local_address)]
     in_sync = server.synchronous.in_sync
     # The recorded host is better than one that only a sentinel on this machine can use.

@@ -16,9 +16,10 @@ from trivet_node.replication.member_messages import Farewell
 from trivet_node.replication.replicas import Replica
 from trivet_node.server.failover import failover, recovery
 from trivet_node.server.state import Server
-from trivet_node.server.synchronous import driver, state_file
+from trivet_node.server.synchronous import driver, mode, state_file
 from trivet_node.server.synchronous.machine.handshake import HandshakeMessage, encode_message, parse_message
 from trivet_node.server.synchronous.machine.in_sync_set import State
+from trivet_wire.addresses import host_and_port
 from trivet_wire.host.steps import declare_step
 from trivet_wire.record.messages import Record
 
@@ -60,13 +61,18 @@ def answer(server: Server, replica: Replica, text: bytes) -> bytes:
     if message.record is not None and machine.voting.decided() is not None:
         machine.voting.learn(message.record)
         driver.advance(server)
-    replica.knows_who_leads = True
     in_sync = machine.in_sync
+    primary = "" if in_sync.configuration is None else in_sync.configuration.primary.node
+    if primary and primary == message.node and (server.role.link is None or server.role.link.client is None):
+        # The two have exchanged their roles, and have then started again with their first configuration files.
+        driver.follow_configured_primary(server, replica.name())
+    replica.knows_who_leads = True
     is_primary = server.role.is_primary
     leads = is_primary and in_sync.state is State.LEADS
     continues = replication.history.can_continue(message.history_id.encode(errors="replace"), message.next_offset)
     is_behind = not continues and message.next_offset > in_sync.loaded_offset + 1
     hands_over = leads and replication.failover.state == IN_PROGRESS and replication.failover.is_target(replica)
+    follows = "" if server.role.link is None else host_and_port(server.role.link.host, server.role.link.port)
     return encode_message(
         HandshakeMessage(
             in_sync.configuration,
@@ -78,6 +84,8 @@ def answer(server: Server, replica: Replica, text: bytes) -> bytes:
             former_members="" if continues else machine.former_members,
             watermark=machine.voting.watermark,
             is_duplicate=_is_duplicate(server, replica, message.node),
+            is_mode_chosen=mode.is_chosen(server),
+            follows="" if follows == replica.name() or primary == in_sync.myself.node else follows,
         )
     )
 
@@ -101,11 +109,16 @@ def check_answer(server: Server, line: bytes, known: Record | None) -> None:
     except ValueError:
         message = HandshakeMessage()
     is_gone = line.startswith(b"-" + WRONG_NODE)
+    if server.role.link is not None:
+        server.role.link.is_recent = message.is_mode_chosen is not None
     driver.advance(server)
     machine.learn_from_primary(message, is_gone)
     driver.advance(server)
     if not message.leads and driver.leave_former_primary(server, known):
         raise HandshakeError("That node is not the primary of the in-sync set any more. Following its successor")
+    if message.follows and machine.in_sync.is_listed() and message.record == machine.in_sync.configuration:
+        # A member copies only the primary, and no sentinel may know this one.
+        driver.follow_configured_primary(server, message.follows)
     refusal = machine.choose_source(message, is_gone, server.config.replica_priority != 0)
     if not refusal and not is_gone and machine.in_sync.members():
         state_file.save(server, waits=True, expects_snapshot=not message.continues)

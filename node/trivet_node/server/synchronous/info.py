@@ -3,17 +3,21 @@
 from trivet_node.config.in_sync import sync_conflict
 from trivet_node.server.replication.divergence import info_text
 from trivet_node.server.state import CHECK_LOADING, Server
-from trivet_node.server.synchronous import facts
+from trivet_node.server.synchronous import facts, mode
 from trivet_node.server.synchronous.machine.in_sync_set import State, member_name
+from trivet_node.server.synchronous.machine.machine import WITHOUT_VOTERS
 from trivet_wire.units import US_PER_MS
 
 
 def in_sync_fields(server: Server) -> list[tuple[str, str]]:
     in_sync = server.synchronous.in_sync
-    fields = [("replication_mode", server.config.replication_mode or "async")]
+    fields = [
+        ("replication_mode", server.config.replication_mode or "async"),
+        ("replication_mode_named", "1" if mode.is_chosen(server) else "0"),
+    ]
     if in_sync.state is State.OFF or server.checks & CHECK_LOADING != 0:
-        # Tools give their default only to nodes whose user has named no mode.
-        return [*fields, ("replication_mode_named", "1" if server.config.replication_mode else "0")]
+        reason = "" if server.config.replication_mode else server.synchronous.obstacle or sync_conflict(server.config)
+        return [*fields, ("sync_reason", info_text(reason))] if reason else fields
     decided = in_sync.configuration
     state, reason = _state_and_reason(server)
     held = server.held_replies
@@ -25,6 +29,7 @@ def in_sync_fields(server: Server) -> list[tuple[str, str]]:
         ("sync_record_id", "" if decided is None else decided.id),
         ("sync_record_version", "0" if decided is None else str(decided.version)),
         ("sync_voters", "0" if decided is None else str(len(decided.voters))),
+        ("sync_voter_kind", "nodes" if server.synchronous.voting.has_node_voters() else "sentinels"),
         ("sync_node_id", in_sync.myself.node),
         ("sync_data_id", in_sync.myself.data_id),
         ("sync_first_start", "1" if server.synchronous.is_first_start else "0"),
@@ -45,7 +50,7 @@ def _wait_reason(server: Server) -> str:
     link = server.replication.primary_link
     reason = server.synchronous.wait_reason(facts.collect(server), link is not None and link.client is not None)
     if not reason and server.held_replies.is_stalled:
-        return "waiting for the members or for a majority of the sentinels"
+        return f"waiting for the members or for a majority of {server.synchronous.voters_name()}. {WITHOUT_VOTERS}"
     if not reason and link is not None and server.aof.data_at_risk():
         return f"the append-only file may lack writes: {server.aof.data_at_risk()}"
     return reason
@@ -60,7 +65,10 @@ def _state_and_reason(server: Server) -> tuple[str, str]:
     if reason:
         return "waiting", reason
     if state is State.LEADS and (server.config.replication_mode != "sync" or in_sync.proposes_end()):
-        return "stopping", "waiting for a majority of the sentinels to end synchronous replication"
+        return (
+            "stopping",
+            f"waiting for a majority of {server.synchronous.voters_name()} to end synchronous replication",
+        )
     if server.config.replication_mode == "async" and not in_sync.is_member():
         return "active", "it has replication-mode async"
     return "active", sync_conflict(server.config)

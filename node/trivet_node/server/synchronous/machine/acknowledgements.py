@@ -77,9 +77,13 @@ class LocalMember:
     def is_primary_in_use(self) -> bool:
         return self.heartbeat_ms < IDLE_MS
 
+    def question_due_ms(self, heard_ms: int) -> int:
+        """Return when the next question is overdue, if the primary has last sent something at `heard_ms`."""
+        return heard_ms + self.heartbeat_ms + _HEARTBEAT_MS
+
     def alert_due_ms(self, heard_ms: int) -> int:
         """Return when to tell the voters that the primary is silent, if it has last sent something at `heard_ms`."""
-        return max(heard_ms + self.heartbeat_ms + _HEARTBEAT_MS, self._alerted_ms + FLOOR_MS)
+        return max(self.question_due_ms(heard_ms), self._alerted_ms + FLOOR_MS)
 
     def note_alert(self, now_ms: int) -> None:
         self._alerted_ms = now_ms

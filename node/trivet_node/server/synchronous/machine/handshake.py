@@ -4,11 +4,14 @@ The replica sends `REPLCONF in-sync message`, and the reply is `+message`. Other
 """
 
 import json
+from typing import Final
 
 import attrs
 
 from trivet_wire.json_messages import convert, load
 from trivet_wire.record.messages import Record, Watermark, encode, parse_record
+
+_SINCE_0_12: Final = ("node", "watermark", "is_duplicate", "is_mode_chosen", "follows")
 
 
 @attrs.frozen
@@ -33,6 +36,10 @@ class HandshakeMessage:
     # From the primary: the latest one that it knows; another replica has the same node ID.
     watermark: Watermark | None = None
     is_duplicate: bool = False
+    # From the primary: a user has chosen the shard's `replication-mode`. None from 0.11, where that is always so.
+    is_mode_chosen: bool | None = None
+    # From a replica that is asked as if it were the primary: `host:port` of its own primary.
+    follows: str = ""
 
 
 def encode_message(message: HandshakeMessage) -> bytes:
@@ -44,6 +51,5 @@ def parse_message(text: bytes) -> HandshakeMessage:
     """Raises ValueError. Unknown fields are ignored."""
     fields = load(text)
     record = convert(fields.pop("record", None), str)
-    # Release 0.11 lacks the last three.
-    message = convert(fields, HandshakeMessage, optional=("record", "node", "watermark", "is_duplicate"))
+    message = convert(fields, HandshakeMessage, optional=("record", *_SINCE_0_12))
     return attrs.evolve(message, record=parse_record(record) if record else None)

@@ -74,13 +74,13 @@ class Facts:
     down_after_ms: int = 0
     peers: tuple[Peer, ...] = ()
     has_granted_lease: bool = False
-    # A majority of the voters is connected.
+    # A majority of the voters is connected, or the members can end the mode without them.
     has_voters: bool = True
     # The node has compared its data with the shard since its start: see identity.py.
     has_compared: bool = True
     # replica-priority is not 0.
     may_take_over: bool = True
-    # The proposals for a first version and for other voters, if the sentinels are ready for them.
+    # The proposals for a first version and for other voters, if the voters are ready for them.
     first: Record | None = None
     new_voters: Record | None = None
     # The member_name() of the replica that this primary has invited to take over, if any.
@@ -108,7 +108,6 @@ class InSyncSet:
         self._joined_ms: dict[str, int] = {}
         # The primary that this node was asked to replace.
         self._replaces: Member | None = None
-        self._accepts_loss = False
         # A proposal of this process has made or kept it the primary.
         self._is_confirmed = False
         self._had_role = False
@@ -166,11 +165,14 @@ class InSyncSet:
     def set_source(self, source: Member | None) -> None:
         self._source = source
 
-    def request_promotion(self, accepts_loss: bool = False) -> None:
-        """Replace the present primary, if this node is a member. With `accepts_loss`, also if it is none."""
+    def request_promotion(self) -> None:
+        """Replace the present primary, if this node is a member."""
         if self.configuration is not None and self.configuration.members:
             self._replaces = self.configuration.primary
-            self._accepts_loss = self._accepts_loss or accepts_loss
+
+    def declare(self, decided: Record) -> None:
+        """Regard a version that makes this node the primary without a vote as its own proposal."""
+        self.proposal = decided
 
     def step(self, facts: Facts) -> None:
         if facts.decided != self.configuration:
@@ -199,7 +201,7 @@ class InSyncSet:
             return
         if proposal.primary != decided.primary:
             have_returned = all(has_returned(one) or one.node == myself.node for one in decided.members)
-            may_replace = myself in decided.members or (self.is_listed() and have_returned) or self._accepts_loss
+            may_replace = myself in decided.members or (self.is_listed() and have_returned)
             assert may_replace, "members only: no other node replaces the primary"
         elif proposal.members != decided.members:
             assert self.state is State.LEADS, "compare: only the serving primary changes the members"
@@ -212,7 +214,6 @@ class InSyncSet:
             self._is_confirmed = True
         if decided is None or decided.primary != self._replaces or not decided.members:
             self._replaces = None
-            self._accepts_loss = False
         self.configuration = decided
         self.proposal = None
 
@@ -277,8 +278,6 @@ class InSyncSet:
         )
 
     def _may_replace(self, decided: Record, facts: Facts) -> bool:
-        if self._accepts_loss:
-            return True
         if self.is_member():
             is_primary_lost = any(has_returned(one) for one in decided.members if one == decided.primary)
             return self._replaces is not None or (is_primary_lost and facts.may_take_over)

@@ -6,7 +6,7 @@ carries out effects(). Their order protects acknowledged writes. In the examples
 1. Fence. If B acknowledged a write of A after it has learned of another primary, A would reply to its client, and the
    new primary would lack the write.
 2. Save. If B proposed itself and forgot that in a restart, it would acknowledge A's writes again, although the
-   sentinels may have made B the primary. The save runs in the background. Until its end, B asks no sentinel to accept a
+   sentinels may have made B the primary. The save runs in the background. Until its end, B asks no voter to accept a
    proposal, and does not begin to serve.
 3. Change the role. A replaced A closes its held replies before it follows B. They may concern writes that B lacks, and
    that A is about to drop.
@@ -49,10 +49,12 @@ from trivet_node.server.synchronous.machine.in_sync_set import (
     may_reconnect,
     member_name,
 )
+from trivet_node.server.synchronous.machine.suspicion import Suspicion
+from trivet_node.server.synchronous.machine.voter import Voter
 from trivet_node.server.synchronous.machine.voting import Voting
 from trivet_wire.host.steps import declare_step
 from trivet_wire.lineage import Lineage
-from trivet_wire.record.messages import Member, Record, Watermark, members_of, version_of
+from trivet_wire.record.messages import Member, Record, Report, Watermark, members_of, version_of
 from trivet_wire.silence import NO_LIMIT_MS
 
 # While a member may connect again, the primary checks this often whether replies wait for it.
@@ -61,8 +63,12 @@ _RECONNECT_POLL_MS: Final = 10
 _PATIENCE_MS: Final = 3000
 # Held replies wait for down-after, and this time more for the removal of a silent member.
 _REMOVAL_MS: Final = 2000
-# The least time between two watermarks. Each one costs all sentinels work.
+# The least time between two watermarks. Each one costs all voters work.
 _WATERMARK_MS: Final = 80
+# An accepted loss skips at least this many versions, which is more than others can have decided without this node.
+_SKIPPED_VERSIONS: Final = 1_000_000
+
+WITHOUT_VOTERS: Final = "Only if most of them are gone for good: FAILOVER ACCEPT-LOSS"
 
 _LEARNED: Final = declare_step("sync: a node knows a new configuration, and has not saved it")
 _WAITS_FOR_LEASES: Final = declare_step("sync: a new primary waits for its leases to end")
@@ -82,6 +88,11 @@ class SyncMachine:
     def __init__(self, run_id: str, random: Random) -> None:
         self.in_sync = InSyncSet(Member(run_id[:16], run_id[-16:]))
         self.voting = Voting(run_id, random)
+        self.voter = Voter(run_id[16:24])
+        # On a member whose voters are nodes, while it hears nothing from its primary.
+        self.suspicion: Suspicion | None = None
+        # By the IDs of the nodes whose reports are missing: when this node has first and last asked for them.
+        self.asked_ms: dict[str, tuple[int, int]] = {}
         # The content of the state file; None if there is none.
         self.saved_state: SavedState | None = None
         self.save_error = ""
@@ -115,8 +126,14 @@ class SyncMachine:
         self._down_after_ms = 30_000
         # Whether the node has started without data files, as on a new host.
         self.is_first_start = False
-        # The user has named no `replication-mode`, and the node has taken `sync` from its shard.
-        self.is_mode_adopted = False
+        # The user has named no `replication-mode`, and the node has `sync`. A user has named that for its primary.
+        self.is_mode_adopted = self.is_shard_mode_chosen = False
+        # Until then, an operator's command needs the shard to be asynchronous.
+        self.gives_way_until_ms = 0
+        # Why this primary does not begin the mode by itself, since when, and what the log has last said.
+        self.obstacle, self._obstacle_since_ms, self._logged_obstacle = "", 0, ""
+        # Why a primary with the mode has not proposed its first version at the last step.
+        self.first_obstacle = ""
         # The count of the node's changes at the last step, if that has left nothing to wait for. Otherwise -1.
         self.settled_at = -1
         self.watermark_due_ms = 0
@@ -150,9 +167,60 @@ class SyncMachine:
         start, record, myself = self._start, self.voting.decided(), self.in_sync.myself
         warning = self._judge(start) if start is not None and start.saved.node_id == myself.node else ""
         # A copy of the primary's directory has its IDs, and must not resume while the primary works.
-        if record is not None and self.voting.has_majority(as_primary=record.primary == myself):
+        if record is not None and (self.voting.has_majority(as_primary=record.primary == myself) or self._may_end()):
             self._start = None
         return warning
+
+    def _may_end(self) -> bool:
+        """Return whether the members can end the mode without the voters, and this primary is told to end it."""
+        return self._node.is_primary and not self._node.is_mode_on and self.voting.members_can_decide()
+
+    def receive(self, link: int, report: Report, now_ms: int) -> None:
+        self.voting.receive(link, report, now_ms)
+        if self.suspicion is not None and report.vote.decided == self.suspicion.record:
+            self.suspicion.note_silence(report.voter, report.primary_silent_ms, now_ms)
+
+    def suspect(self, suspicion: Suspicion | None) -> None:
+        self.suspicion = suspicion
+
+    def may_be_member(self) -> bool:
+        """Return whether this node is a member, or the primary was adding it."""
+        return self.in_sync.is_member() or any(self.in_sync.myself in one.members for one in self.voting.accepted())
+
+    def belongs_to(self, shard_id: str) -> bool:
+        """Return False if the node has moved to this shard, and still has the configuration of its former one."""
+        return shard_id == self._shard_id or not (self.in_sync.configuration or self.in_sync.proposal)
+
+    def needs_own_vote(self) -> bool:
+        return bool(members_of(self.voting.decided())) or self.voting.has_node_voters() or self.voting.wants_nodes()
+
+    def accept_loss(self) -> None:
+        """Make this node the primary and the only member. That needs no vote, because the voters may be gone.
+
+        The version is random, so that one of two such nodes wins when they meet.
+        """
+        known, myself = self.voting.decided(), self.in_sync.myself
+        assert known is not None
+        version = known.version + self._random.randrange(_SKIPPED_VERSIONS, 2 * _SKIPPED_VERSIONS)
+        decided = attrs.evolve(known.successor(myself, (myself,)), version=version)
+        self._start = None
+        self.in_sync.declare(decided)
+        self.voting.learn(decided)
+
+    def adopt_mode(self, is_on: bool) -> None:
+        self.is_mode_adopted, self.is_shard_mode_chosen = is_on, self.is_shard_mode_chosen and is_on
+
+    def give_way(self, until_ms: int) -> None:
+        self.gives_way_until_ms = until_ms
+
+    def note_obstacle(self, obstacle: str, now_ms: int, patience_ms: int) -> bool:
+        """Return whether the log must name the obstacle now: once, when it has lasted for `patience_ms`."""
+        if obstacle != self.obstacle:
+            self.obstacle, self._obstacle_since_ms = obstacle, now_ms
+        is_due = obstacle not in ("", self._logged_obstacle) and now_ms - self._obstacle_since_ms >= patience_ms
+        if is_due or self.in_sync.members():
+            self._logged_obstacle = obstacle if is_due else ""
+        return is_due
 
     def note_stored(self, offset: int, lineage: Lineage, now_ms: int) -> None:
         """Take the end of a write that this serving primary and all members have stored.
@@ -180,20 +248,21 @@ class SyncMachine:
 
     def is_shard_synchronous(self) -> bool:
         """Return the mode for a node that names none. A shard that never had a configuration follows its cluster."""
-        decided, reports = self.voting.decided(), self.voting.reports()
+        decided = self.voting.decided()
         # A proposal cannot be withdrawn. If it wins later, the shard returns to the data of the node that it names.
-        accepted = [one.vote.accepted for one in reports if one.vote.decided == decided]
-        if any(one is not None and one.members for one in (decided, self.in_sync.proposal, *accepted)):
+        if any(one is not None and one.members for one in (decided, self.in_sync.proposal, *self.voting.accepted())):
             return True
-        return decided is None and any(one.is_cluster_synchronous and one.is_to_primary for one in reports)
+        return decided is None and any(
+            one.is_cluster_synchronous and one.is_to_primary for one in self.voting.reports()
+        )
 
     def observe(self, node: NodeFacts) -> None:
         self._node = node
 
-    def end_step(self, changes: int) -> None:
+    def end_step(self, changes: int, *, is_waiting: bool = False) -> None:
         """Call this after effects(), with the count of the node's changes."""
         in_sync, node = self.in_sync, self._node
-        is_waiting = (
+        is_waiting |= (
             self.voting.may_push() or in_sync.proposal is not None or not self._is_saved or bool(node.successor)
         )
         has_role = in_sync.state is (State.LEADS if node.is_primary else State.FOLLOWS)
@@ -249,6 +318,8 @@ class SyncMachine:
         if is_other and not (is_gone or answer.waits or self.in_sync.is_listed()):
             self._leave_shard()
         self.voting.learn(told, answer.watermark)
+        if answer.leads and told == self.voting.decided():
+            self.is_shard_mode_chosen = answer.is_mode_chosen is not False
         is_copy = answer.is_duplicate or (told is not None and told.primary == self.in_sync.myself)
         if is_copy and answer.leads and told == self.voting.decided():
             # Another running node has these IDs. If both kept them, one would acknowledge writes for the other.
@@ -310,7 +381,10 @@ class SyncMachine:
         yield from self._treat_replies()
         if self._has_saved_role and not had_saved_role:
             yield Reach(_PROMOTED)
-        if in_sync.proposal is not None and (self._start is None or not in_sync.members()):
+        if in_sync.is_listed() and not self._may_end() and (replacement := self.voting.replacement(self._node.now_ms)):
+            # It changes no member, so a node may propose it before it has compared its data.
+            yield from self._propose(replacement)
+        elif in_sync.proposal is not None and (self._start is None or not in_sync.members()):
             yield from self._propose(in_sync.proposal)
 
     def _note_takeover(self, before: Record | None, now: Record | None) -> None:
@@ -356,9 +430,12 @@ class SyncMachine:
             return f"the state file cannot be written: {self.save_error}"
         if in_sync.state is State.STARTING:
             obstacle = self._first_obstacle(node) if node.is_primary else "its primary has not begun it"
-            return f"synchronous replication has not begun: {obstacle or 'the sentinels are voting'}"
+            return f"synchronous replication has not begun: {obstacle or f'{self.voters_name()} are voting'}"
+        if in_sync.state is State.PROMOTING and in_sync.proposal is None:
+            return "waiting for leases to end"
         if in_sync.state is State.PROMOTING:
-            return "waiting for a majority of the sentinels" if in_sync.proposal else "waiting for leases to end"
+            text = f"waiting for a majority of {self.voters_name()}"
+            return f"{text}. {WITHOUT_VOTERS}" if self.voting.lacks_voters() else text
         if in_sync.state is not State.FOLLOWS or (in_sync.may_acknowledge() and is_linked):
             return ""
         missing = [one.address for one in in_sync.members() if not has_returned(one) and one != in_sync.myself]
@@ -366,13 +443,16 @@ class SyncMachine:
         may_be_stuck = node.is_primary and node.now_ms - self._changed_ms >= _PATIENCE_MS and not in_sync.is_listed()
         return f"{text}. Only if all members have lost their data: FAILOVER ACCEPT-LOSS" if may_be_stuck else text
 
+    def voters_name(self) -> str:
+        return "the voting nodes" if self.voting.has_node_voters() or self.voting.wants_nodes() else "the sentinels"
+
     def _check_identity(self) -> None:
         """Take new IDs if the data are no longer those for which a configuration lists this node.
 
         For example, a replica that could not apply a write would otherwise stay a member, and could be promoted.
         """
         in_sync, node = self.in_sync, self._node
-        if node.shard_id != self._shard_id and (in_sync.configuration or in_sync.proposal):
+        if not self.belongs_to(node.shard_id):
             self._leave_shard()
         if node.has_diverged and not self._has_diverged:
             in_sync.rename(new_member(self._random))
@@ -400,7 +480,8 @@ class SyncMachine:
     def _facts(self) -> Facts:
         in_sync, node, voting = self.in_sync, self._node, self.voting
         self._down_after_ms = min((one.down_after_ms for one in voting.reports()), default=0) or self._down_after_ms
-        may_begin = not in_sync.members() and in_sync.proposal is None and not self._first_obstacle(node)
+        is_first = not in_sync.members() and in_sync.proposal is None
+        self.first_obstacle = self._first_obstacle(node) if is_first else ""
         return Facts(
             voting.decided(),
             node.is_primary,
@@ -408,11 +489,13 @@ class SyncMachine:
             self._down_after_ms,
             node.peers,
             has_granted_lease=node.now_ms < self._leases_end_ms(),
-            has_voters=voting.has_majority(),
+            has_voters=voting.has_majority() or self._may_end(),
             has_compared=self._start is None,
             may_take_over=node.may_take_over,
-            first=voting.first(in_sync.myself, self._random) if may_begin else None,
-            new_voters=voting.wanted_voters(),
+            first=voting.first(in_sync.myself, self._random, node.now_ms)
+            if is_first and not self.first_obstacle
+            else None,
+            new_voters=voting.wanted_voters(node.now_ms),
             successor=node.successor,
             now_ms=node.now_ms,
             waiting_ms=node.waiting_ms,
@@ -420,8 +503,7 @@ class SyncMachine:
         )
 
     def _first_obstacle(self, node: NodeFacts) -> str:
-        obstacle = node.obstacle or self.voting.first_obstacle(node.now_ms)
-        return obstacle or ("" if self.voting.is_regarded_as_primary() else "the sentinels know another primary")
+        return node.obstacle or self.voting.first_obstacle(node.now_ms)
 
     def _change_state(self, before: State) -> Iterator[Effect]:
         in_sync = self.in_sync
@@ -433,13 +515,15 @@ class SyncMachine:
             self._was_serving = False
             yield from (Suspend(""), Action.CLOSE_HELD, Action.GIVE_UP_LEASES, Reach(_REPLACED))
         if in_sync.state is State.PROMOTING:
-            yield Log("notice", "Asking the sentinels to record this node as the primary")
+            yield Log("notice", f"Asking {self.voters_name()} to record this node as the primary")
         elif in_sync.state is State.LEADS:
             text = "Synchronous replication is active: no failover loses a write that this primary acknowledges"
             yield Log("notice", text)
 
     def _change_configuration(self, before: Record | None, now: Record) -> Iterator[Effect]:
         yield _describe(now)
+        if before is not None and before.voters != now.voters:
+            yield Log("notice", f"The voters are now {len(now.voters)} of {self.voters_name()}")
         if before is None or not before.members:
             return
         if 0 < len(now.members) < len(before.members) and len(now.members) <= self._node.min_replicas:
@@ -523,6 +607,6 @@ class SyncMachine:
 
 def _describe(configuration: Record) -> Log:
     if not configuration.members:
-        return Log("warning", "Synchronous replication has ended: the primary has `replication-mode async`")
+        return Log("warning", "Synchronous replication has ended: a failover can lose acknowledged writes from now on")
     primary, members = configuration.primary.address, " ".join(one.address for one in configuration.members)
     return Log("notice", f"In-sync set, version {configuration.version}: primary {primary}, members {members}")

@@ -68,7 +68,7 @@ class Node:
         return self
 
     def lose_sentinels(self):
-        self.voting.observe("", [])
+        self.voting.observe("", [], 0)
 
     def step(self, **changes):
         self._observe(**changes)
@@ -89,7 +89,10 @@ class Node:
         return self.learn(self.proposal(), **changes)
 
     def take_over(self, accepts_loss=False, **changes):
-        self.in_sync.request_promotion(accepts_loss)
+        if accepts_loss:
+            self.machine.accept_loss()
+            return self.step(**changes)
+        self.in_sync.request_promotion()
         self.step()
         return self.win(**changes)
 

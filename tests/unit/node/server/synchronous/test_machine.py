@@ -2,35 +2,19 @@
 
 import pytest
 
+from tests.support.fake_host import FakeSmallFile
 from tests.support.node import TestNode
 from trivet_node.server import output
-from trivet_node.server.drivers import InSyncControl
 from trivet_node.server.persistence import aof
 from trivet_node.server.synchronous import driver
 from trivet_wire.record import acceptor
 from trivet_wire.record.messages import Report, Vote, encode, parse_request
 
 
-class StateFile(InSyncControl):
-    is_full = False
-    _ended = None
-
-    def __init__(self):
-        self.boot_id = "boot"
-
-    def start_store(self, text, ended):
-        self._ended = ended
-
-    def finish_store(self):
-        ended, self._ended = self._ended, None
-        if ended is not None:
-            ended(OSError(28, "No space left on device") if self.is_full else None)
-
-
 class Shard:
     def __init__(self):
         self.node = TestNode()
-        self.file = self.node.host.in_sync = StateFile()
+        self.file = self.node.host.in_sync = FakeSmallFile()
         self.node.run("CONFIG SET appendonly yes")
         aof.rewrite_ended(self.node.server, True)
         self.sentinels = {f"{name}-1": self.node.connect() for name in "abc"}
@@ -50,6 +34,7 @@ class Shard:
         """Let each sentinel answer the requests that it has so far."""
         for voter, connection in self.sentinels.items():
             self.file.finish_store()
+            self.node.host.votes.finish_store()
             self.node.server.drivers.aof.finish_sync()
             output.prepare(self.node.server)
             self.take(voter, b"".join(output.take(self.node.server, connection.client)))

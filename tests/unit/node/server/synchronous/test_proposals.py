@@ -27,9 +27,9 @@ def primary():
     return node
 
 
-def candidate(myself=B, accepts_loss=False):
+def candidate(myself=B):
     node = step(InSyncSet(myself), BOTH)
-    node.request_promotion(accepts_loss)
+    node.request_promotion()
     assert step(node).proposal.primary == myself
     return node
 
@@ -109,21 +109,15 @@ def test_a_winner_that_is_still_a_replica_after_its_promotion_needs_a_new_versio
     assert step(node, is_primary=False).state is State.PROMOTING
 
 
-def test_a_request_of_a_sentinel_does_not_revoke_an_accepted_loss():
-    node = candidate(C, accepts_loss=True)
-    node.request_promotion()
-    assert step(node, BOTH.successor(A, (A,))).proposal.version == BOTH.version + 2
-
-
 def test_a_request_to_take_over_does_not_outlast_the_mode():
-    node = step(candidate(accepts_loss=True), ENDED)
+    node = step(candidate(), ENDED)
     assert step(node, ENDED.successor(A, (A,))).proposal is None
 
 
 @pytest.mark.parametrize("known", [None, ENDED])
 def test_a_request_to_take_over_before_the_mode_begins_is_void(known):
     node = step(InSyncSet(B), known)
-    node.request_promotion(accepts_loss=True)
+    node.request_promotion()
     assert step(node, ENDED.successor(A, (A,))).proposal is None
 
 

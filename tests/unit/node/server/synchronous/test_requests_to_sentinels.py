@@ -26,12 +26,14 @@ def connected(decided, voters=VOTERS):
 
 
 def outcome(voting, voters=VOTERS):
-    """Let the sentinels answer both phases of a ballot."""
+    """Let the sentinels and a member answer both phases of a ballot."""
+    voters = (*voters, "a-node1")
     votes = [Vote(voting.decided())] * len(voters)
+    voting.receive(len(voters) - 1, Report(voters[-1], votes[-1], member="a"), 0)
     for _ in range(2):
         for client_id, _, request in voting.take_pushes(0):
             votes[client_id] = acceptor.answer(votes[client_id], request)
-            voting.receive(client_id, Report(voters[client_id], votes[client_id]), 0)
+            voting.receive(client_id, Report(voters[client_id], votes[client_id], member=voters[client_id][0]), 0)
     return voting.decided()
 
 
@@ -70,8 +72,8 @@ def test_a_sentinel_does_not_become_a_voter_by_connecting():
 
 def test_a_first_version_does_not_shrink_to_two_voters_when_one_leaves():
     voting = connected(None)
-    voting.propose(voting.first(A, Random(1)))
-    voting.observe("", [0, 1])
+    voting.propose(voting.first(A, Random(1), 0))
+    voting.observe("", [0, 1], 0)
     assert outcome(voting) is None
 
 
@@ -83,14 +85,14 @@ def test_a_wish_for_other_voters_counts_only_in_place_of_the_current_ones(known_
     voting = connected(BOTH)
     wanted = ("new-1", "x-1", "y-1")
     voting.receive(0, Report("x-1", Vote(known_to_sentinel), wanted_voters=wanted), 0)
-    assert voting.wanted_voters() == (attrs.evolve(BOTH, version=6, voters=wanted) if is_proposed else None)
+    assert voting.wanted_voters(0) == (attrs.evolve(BOTH, version=6, voters=wanted) if is_proposed else None)
 
 
 def test_a_node_that_has_left_its_shard_ignores_the_wishes_of_its_sentinels():
     voting = connected(BOTH)
     voting.receive(0, Report("x-1", Vote(BOTH), wanted_voters=("new-1", "x-1", "y-1")), 0)
     voting.proposer.reset(None)
-    assert voting.wanted_voters() is None
+    assert voting.wanted_voters(0) is None
 
 
 @pytest.mark.parametrize(("current", "stale"), [("m", "n"), ("n", "m")])
@@ -107,23 +109,6 @@ def test_a_node_does_not_adopt_a_later_version_of_another_shard():
     proposer = Proposer("run", Random(1), BOTH)
     proposer.learn(OTHER_SHARD)
     assert proposer.record == BOTH
-
-
-def test_a_node_without_a_configuration_has_no_voters_to_read_from():
-    proposer = Proposer("run", Random(1))
-    proposer.read()
-    assert not proposer.is_busy()
-
-
-def test_repeated_calls_do_not_keep_a_read_from_ending():
-    """Each refused FAILOVER begins a read."""
-    proposer = Proposer("run", Random(1), BOTH)
-    proposer.read()
-    vote = acceptor.answer(Vote(BOTH), proposer.due_request(0))
-    proposer.receive(Report("x-1", vote), 0)
-    proposer.read()
-    proposer.receive(Report("y-1", vote), 0)
-    assert not proposer.is_busy()
 
 
 def test_a_sentinel_ignores_a_ballot_that_is_based_on_an_earlier_version():

@@ -29,10 +29,10 @@ def test_the_first_version_waits_for_most_sentinels_and_briefly_for_all() -> Non
     voting = Voting("run", Random(1))
     for client_id, name in enumerate("aab"):
         voting.receive(client_id, Report(f"{name}-1", Vote(), peers=tuple("abcdef")), 0)
-    assert "has 2" in voting.first_obstacle(0)
+    assert "has 2" in voting.sentinels_obstacle(0)
     voting.receive(3, Report("c-1", Vote()), 0)
-    assert "3 of 6" in voting.first_obstacle(10_000)
+    assert "3 of 6" in voting.sentinels_obstacle(10_000)
     voting.receive(4, Report("d-1", Vote()), 10_000)
-    assert "4 of 6" in voting.first_obstacle(10_000)
-    assert voting.first_obstacle(20_000) == ""
-    assert voting.first(MEMBER, Random(1)).voters == ("a-1", "b-1", "c-1", "d-1")
+    assert "4 of 6" in voting.sentinels_obstacle(10_000)
+    assert voting.sentinels_obstacle(20_000) == ""
+    assert voting.first(MEMBER, Random(1), 20_000).voters == ("a-1", "b-1", "c-1", "d-1")

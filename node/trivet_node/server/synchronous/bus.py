@@ -1,0 +1,143 @@
+"""The cluster bus as a way to the voters: which nodes a node asks for their votes, and how the messages travel.
+
+A node sends requests over the link that it has opened, and gets the reports back over the same link. It asks:
+
+    its voters, and the other nodes of its shard      always, if the voters are nodes
+    the nodes that it wants as voters                 on a primary, and while the shard has no members
+    all nodes                                         on a primary that begins the mode, and knows no configuration.
+                                                      Its shard may have one, which a lost state file has named
+
+A node that has not answered for some time is absent, and so is not wanted as a voter.
+"""
+
+from typing import Final
+
+from trivet_node.cluster import messages, sending, versions
+from trivet_node.cluster.membership import connect
+from trivet_node.cluster.nodes import NEVER, NO_ADDRESS, ClusterNode, same_shard
+from trivet_node.cluster.options import ClusterOptions
+from trivet_node.cluster.state import ClusterState
+from trivet_node.config.in_sync import sync_conflict
+from trivet_node.server import cluster
+from trivet_node.server.state import Server
+from trivet_node.server.synchronous.machine.electorate import Candidate, Rank, choose
+from trivet_wire.places import HOST_ID, ZONE, place_of
+from trivet_wire.record.messages import VOTERS_MIN, Report, Request, encode, member_nodes, sentinel_id
+from trivet_wire.record.proposer import RESEND_MS
+from trivet_wire.silence import NO_LIMIT_MS
+
+_ABSENT_MS: Final = 3000
+_DOWN_AFTER_MS: Final = 2000
+_DEFAULT_NODE_TIMEOUT_MS: Final = ClusterOptions().node_timeout_ms
+
+
+def limits(server: Server) -> tuple[int, bool]:
+    """Return down-after for nodes as voters, and whether a vanished host gets a shorter limit.
+
+    The node timeout is long because a needless asynchronous failover loses writes. It holds if a user has raised it.
+    """
+    timeout_ms = 0 if server.cluster is None else server.cluster.state.options.node_timeout_ms
+    return (timeout_ms, False) if timeout_ms > _DEFAULT_NODE_TIMEOUT_MS else (min(timeout_ms, _DOWN_AFTER_MS), True)
+
+
+def obstacle(server: Server) -> str:
+    """Return why the nodes of this node's cluster may not become the voters of its shard; empty if they may."""
+    assert server.cluster is not None
+    if server.config.cluster_replica_no_failover:
+        return "cluster-replica-no-failover leaves failovers to sentinels"
+    count = len(server.cluster.state.other_nodes()) + 1
+    return "" if count >= VOTERS_MIN else f"the cluster has only {count} of the {VOTERS_MIN} nodes that could vote"
+
+
+def is_older(node: ClusterNode) -> bool:
+    """Return whether a node is known to run a release that cannot vote."""
+    return node.kinds is not None and not versions.understands(node, messages.RECORD)
+
+
+def ask_voters(server: Server, state: ClusterState, now_ms: int) -> list[int]:
+    """Choose the nodes whose reports this node needs, and ask those that have sent none. Return their links."""
+    machine, voting = server.synchronous, server.synchronous.voting
+    reporting = set(voting.links())
+    nodes = _needed_nodes(server, state, now_ms)
+    missing = [node for node in nodes if -node.link not in reporting]
+    machine.asked_ms = {node.id: machine.asked_ms.get(node.id, (now_ms, now_ms - RESEND_MS)) for node in missing}
+    for node in missing:
+        first_ms, last_ms = machine.asked_ms[node.id]
+        if now_ms - last_ms >= RESEND_MS and versions.understands(node, messages.RECORD):
+            machine.asked_ms[node.id] = first_ms, now_ms
+            voting.ask(-node.link)
+    return [-node.link for node in nodes if node.link]
+
+
+def awaits_reports(server: Server, now_ms: int) -> bool:
+    return len(_absent(server, now_ms)) < len(server.synchronous.asked_ms)
+
+
+def _absent(server: Server, now_ms: int) -> set[str]:
+    return {name for name, (first_ms, _) in server.synchronous.asked_ms.items() if now_ms - first_ms >= _ABSENT_MS}
+
+
+def _needed_nodes(server: Server, state: ClusterState, now_ms: int) -> list[ClusterNode]:
+    voting, mode, myself = server.synchronous.voting, server.config.replication_mode, state.myself
+    decided = voting.decided()
+    has_members = bool(member_nodes(decided))
+    voting.want_nodes((), "")
+    if has_members and not (voting.has_node_voters() or voting.lacks_voters()):
+        return []
+    if not has_members and (mode == "async" or sync_conflict(server.config) or obstacle(server)):
+        return []
+    others = [node for node in state.other_nodes() if not is_older(node)]
+    needed = {sentinel_id(name) for name in (decided.voters if decided is not None else ())}
+    if (myself.is_primary() or not has_members) and (voting.has_node_voters() or not obstacle(server)):
+        absent = _absent(server, now_ms)
+        present = [node for node in others if not node.is_failing() and node.id not in absent]
+        wanted = choose(myself.shard_id, tuple(_candidate(state, node, needed) for node in (myself, *present)))
+        is_first = decided is None and myself.is_primary() and mode == "sync"
+        voting.want_nodes(wanted, _first_obstacle(server, state, present) if is_first else "")
+        needed |= {*wanted, *absent, *(node.id for node in others if is_first)}
+    return [node for node in others if node.id in needed or same_shard(node, myself)]
+
+
+def _first_obstacle(server: Server, state: ClusterState, present: list[ClusterNode]) -> str:
+    reporting = set(server.synchronous.voting.links())
+    count, total = 1 + sum(-node.link in reporting for node in present), 1 + len(state.other_nodes())
+    if count <= len(present) or 2 * count <= total:
+        return f"only {count} of {total} nodes have offered their vote"
+    return "the other nodes have not confirmed this primary" if state.unconfirmed_since_ms != NEVER else ""
+
+
+def _candidate(state: ClusterState, node: ClusterNode, voters: set[str]) -> Candidate:
+    if node.is_primary():
+        rank = Rank.PRIMARY if node.slots else Rank.WITHOUT_SLOTS
+    else:
+        rank = Rank.OWN_REPLICA if same_shard(node, state.myself) else Rank.OTHER_REPLICA
+    place = place_of(node.host, node.metadata.get(HOST_ID, ""), node.metadata.get(ZONE, ""))
+    return Candidate(node.id, place, Rank.MYSELF if node is state.myself else rank, node.id in voters)
+
+
+def send(server: Server, link: int, shard_id: str, message: Request | Report) -> None:
+    assert server.cluster is not None
+    state, parts = server.cluster.state, [shard_id.encode(), encode(message).encode()]
+    data = messages.encode_message(messages.RECORD, sending.short_header(state), parts)
+    sending.send(state, link, messages.RECORD, data)
+    cluster.send_now(server)
+
+
+def check_primary(server: Server, primary_id: str, now_ms: int) -> int:
+    """Have a primary pinged. Return for how long it has owed this node an answer."""
+    assert server.cluster is not None
+    state = server.cluster.state
+    primary = state.nodes.get(primary_id)
+    if primary is state.myself:
+        return 0
+    if primary is None or primary.flags & NO_ADDRESS != 0:
+        return NO_LIMIT_MS
+    state.now_ms = max(state.now_ms, now_ms)
+    if primary.link:
+        sending.ping_idle(state, [primary])
+    else:
+        connect(state, primary)
+    cluster.send_now(server)
+    if primary.refuses_connections:
+        return NO_LIMIT_MS
+    return 0 if primary.ping_sent_ms == NEVER else now_ms - max(primary.ping_sent_ms, primary.data_received_ms)

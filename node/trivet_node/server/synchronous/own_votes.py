@@ -1,0 +1,104 @@
+"""Carries out this node's work as a voter (machine/voter.py): takes requests, saves the votes, and reports them."""
+
+from collections.abc import Callable
+from typing import Final
+
+import attrs
+
+from trivet_node.cluster.effects import Disconnect
+from trivet_node.server import cluster
+from trivet_node.server.state import Server
+from trivet_node.server.synchronous import bus, facts
+from trivet_node.server.synchronous.machine.voter import MEMBER_LINK, OWN_LINK, DueReport
+from trivet_wire.host.steps import declare_step
+from trivet_wire.record.messages import Report, Request, encode
+
+_SAVED: Final = declare_step("shard configuration: a node has saved its votes")
+
+
+def load(server: Server) -> None:
+    """Read the file. A node that cannot do so votes under a new name, so it breaks no promise of the former one."""
+    try:
+        if text := server.drivers.votes.load():
+            server.synchronous.voter.restore(text)
+    except (OSError, ValueError) as error:
+        server.log.warning(f"Cannot read the file with this node's votes: {error}. Going on as a new voter")
+
+
+def receive(server: Server, link: int, shard_id: str, request: Request, silent_ms: int = 0) -> None:
+    """Take a request, and answer it as far as that needs no save. `silent_ms` is the answer to an alert."""
+    server.synchronous.voter.receive(link, shard_id, request, _own_id(server), facts.now_ms(server))
+    _report(server, {link: silent_ms})
+
+
+def save_if_due(server: Server, saved: Callable[[], object]) -> None:
+    """Begin to write the file in the background. `saved` is called when the reports have left."""
+    voter = server.synchronous.voter
+    if voter.save_due_ms is None:
+        return
+    if facts.now_ms(server) < voter.save_due_ms:
+        server.drivers.cron.tick_by(voter.save_due_ms)
+    elif (text := voter.begin_save()) is not None:
+        server.drivers.votes.start_store(text, lambda error: _end_save(server, error, saved))
+
+
+def finish(server: Server) -> None:
+    """Save the latest watermarks, because the node ends."""
+    server.drivers.votes.finish_store()
+    voter = server.synchronous.voter
+    if voter.save_due_ms is not None and (text := voter.begin_save()) is not None:
+        server.drivers.votes.start_store(text, lambda error: _end_save(server, error, lambda: None))
+        server.drivers.votes.finish_store()
+
+
+def reset(server: Server) -> None:
+    """Drop all votes, because the node has left its cluster. The shards notice that by the end of their links."""
+    assert server.cluster is not None
+    state = server.cluster.state
+    for link in server.synchronous.voter.reset(server.random, facts.now_ms(server)):
+        if state.links.pop(link, None) is not None:
+            state.effects.append(Disconnect(link))
+    cluster.send_now(server)
+
+
+def _end_save(server: Server, error: OSError | None, saved: Callable[[], object]) -> None:
+    voter = server.synchronous.voter
+    if error is not None and not voter.save_error:
+        server.log.warning(f"Cannot save this node's votes: {error}. Trying again")
+    voter.end_save("" if error is None else error.strerror or "unknown error", facts.now_ms(server))
+    if error is None:
+        server.reach(_SAVED)
+    _report(server, {})
+    saved()
+
+
+def _report(server: Server, silences_ms: dict[int, int]) -> None:
+    machine = server.synchronous
+    if server.cluster is not None:
+        links = server.cluster.state.links
+        machine.voter.keep_links(lambda link: link == OWN_LINK or link in links)
+    for due in machine.voter.take_reports():
+        report = attrs.evolve(_report_of(server, due), primary_silent_ms=silences_ms.get(due.link, 0))
+        if due.link == MEMBER_LINK:
+            server.drivers.vote_link.send(encode(report))
+        elif due.link != OWN_LINK:
+            bus.send(server, due.link, due.shard_id, report)
+        elif machine.needs_own_vote():
+            machine.receive(OWN_LINK, report, facts.now_ms(server))
+
+
+def _report_of(server: Server, due: DueReport) -> Report:
+    down_after_ms, derives_limits = bus.limits(server)
+    return Report(
+        server.synchronous.voter.name(_own_id(server)),
+        due.vote,
+        shard_id=due.shard_id,
+        down_after_ms=down_after_ms,
+        derives_limits=derives_limits,
+        watermark=due.watermark,
+        member=server.synchronous.in_sync.myself.node,
+    )
+
+
+def _own_id(server: Server) -> str:
+    return server.synchronous.in_sync.myself.node if server.cluster is None else server.cluster.state.myself.id

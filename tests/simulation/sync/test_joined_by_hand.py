@@ -1,0 +1,237 @@
+"""Servers that are joined as those of Redis are, and name no mode, with sentinels."""
+
+import pytest
+
+from tests.simulation.operating import KEY, Counter, configure, demand, logged_at, run_until_info
+from tests.simulation.sync.stage import leads
+from trivet_deploy.internal.selftest.system import GROUP, Deployment
+from trivet_deploy.servers.simulated_host.servers import NODE_FILE, NODE_PORT
+
+pytestmark = pytest.mark.long
+
+BY_HAND = Deployment(names_mode=False, appendfsync="always")
+THREE_NODES = Deployment(replicas=2, names_mode=False, appendfsync="always")
+ASYNCHRONOUS = "Replication is asynchronous"
+
+
+def increment(system, node, count=1):
+    return [system.call(node, "INCR", KEY, limit_ms=10_000) for _ in range(count)][-1]
+
+
+def primary_of(system):
+    system.wait_until_whole()
+    [primary] = filter(leads, system.nodes)
+    return primary
+
+
+def start_anew(system, sentinels):
+    """The common Compose files write sentinel.conf at each start."""
+    for each in sentinels:
+        each.kill()
+        each.storage.wipe()
+        each.start()
+
+
+def test_a_replica_that_was_cut_off_is_not_promoted(simulate):
+    system = simulate(BY_HAND)
+    primary, replica = system.nodes
+    assert len(logged_at(primary, "Synchronous replication is active")) == 1
+    repair = system.world.cut([replica], system.servers)
+    assert increment(system, primary, 100) == 100
+    primary.kill()
+    repair()
+    system.world.run(20_000)
+    assert not replica.is_primary
+    primary.start()
+    assert increment(system, primary_of(system)) == 101
+    assert not any(logged_at(node, ASYNCHRONOUS) for node in system.nodes)
+
+
+@pytest.mark.parametrize(
+    ("sentinels", "of_replica", "reason"),
+    [
+        (2, {}, "it needs 3 sentinels of Trivet that may send REPLCONF"),
+        (3, {"appendonly": "no"}, "the replica 127.1.0.2:6379 lacks a setting"),
+        (3, {"replication-mode": "async"}, "the replica 127.1.0.2:6379 has replication-mode async"),
+    ],
+)
+def test_one_line_of_the_log_says_what_is_missing(simulate, sentinels, of_replica, reason):
+    system = simulate(Deployment(sentinels=sentinels, mode="async", names_mode=False), is_formed=False)
+    primary, replica = system.nodes
+    replica.settings |= of_replica
+    system.form()
+    system.world.run(20_000)
+    assert len(logged_at(primary, reason)) == len(logged_at(primary, ASYNCHRONOUS)) == 1
+    assert system.info(primary)["sync_reason"].startswith(reason)
+
+
+def test_the_mode_begins_when_the_replica_gets_its_missing_setting(simulate):
+    system = simulate(Deployment(mode="async", names_mode=False), is_formed=False)
+    primary, replica = system.nodes
+    replica.settings["appendonly"] = "no"
+    system.form()
+    configure(system, [replica], "appendonly", "yes")
+    run_until_info(system, primary, sync_members="2")
+
+
+def test_a_sentinel_that_lacks_a_right_keeps_the_shard_asynchronous(simulate):
+    system = simulate(Deployment(sentinels=4, mode="async", names_mode=False), is_formed=False)
+    for node in system.nodes:
+        node.lines.append("user watcher on >word allchannels +@all -replconf")
+    system.sentinels[0].lines += [f"sentinel auth-user {GROUP} watcher", f"sentinel auth-pass {GROUP} word"]
+    system.form()
+    system.world.run(10_000)
+    assert "1 of its sentinels" in system.info(system.nodes[0])["sync_reason"]
+
+
+def test_a_rewritten_file_stays_one_that_redis_reads(simulate):
+    system = simulate(BY_HAND)
+    system.nodes[0].kill()
+    system.expect(lambda: leads(system.nodes[1]), "a failover")
+    system.heal()
+    system.wait_until_whole()
+    for node in system.nodes:
+        demand(system, node, "CONFIG", "REWRITE")
+        assert b"replication-mode" not in node.storage.files()[NODE_FILE]
+
+
+def test_sentinels_that_lose_their_files_one_by_one_stay_the_voters(simulate):
+    system = simulate(BY_HAND)
+    for sentinel in system.sentinels:
+        start_anew(system, [sentinel])
+        system.world.run(5000)
+    assert increment(system, system.nodes[0]) == 1
+    system.nodes[0].kill()
+    system.expect(lambda: leads(system.nodes[1]), "a failover", 1000)
+
+
+def test_the_members_replace_sentinels_that_have_all_lost_their_files(simulate):
+    system = simulate(THREE_NODES)
+    counter = Counter(system, system.nodes[0])
+    start_anew(system, system.sentinels)
+    system.world.run(6000)
+    assert counter.errors == []
+    system.nodes[0].kill()
+    system.expect(lambda: any(map(leads, system.nodes[1:])), "a failover", 1000)
+    system.heal()
+    assert increment(system, primary_of(system)) > counter.acknowledged[-1]
+
+
+@pytest.mark.parametrize("files", ["rewritten files", "first files", "first files and other addresses"])
+@pytest.mark.parametrize("failover", ["none", "whole", "alone"])
+def test_all_servers_start_again_and_the_sentinels_have_lost_their_files(simulate, failover, files):
+    """That is `docker compose down` and `up`."""
+    system = simulate(THREE_NODES)
+    first = system.nodes[0]
+    if failover != "none":
+        first.kill()
+        system.expect(lambda: any(map(leads, system.nodes)), "a failover")
+    if failover == "whole":
+        first.start()
+        system.wait_until_whole()
+    assert increment(system, next(filter(leads, system.nodes)), 3) == 3
+    for node in system.nodes:
+        node.lose_power()
+        if files != "rewritten files":
+            node.storage.remove(NODE_FILE)
+    if files.endswith("other addresses"):
+        system.nodes[1].exchange_addresses(system.nodes[2])
+    start_anew(system, system.sentinels)
+    system.heal()
+    assert increment(system, primary_of(system)) == 4
+
+
+def test_new_sentinels_cannot_bring_back_a_primary_that_was_replaced(simulate):
+    system = simulate(BY_HAND)
+    former, successor = system.nodes
+    former.kill()
+    system.expect(lambda: leads(successor), "a failover")
+    assert increment(system, successor) == 1
+    successor.kill()
+    start_anew(system, system.sentinels)
+    former.start()
+    system.world.run(20_000)
+    assert "FAILOVER ACCEPT-LOSS" in str(system.call(former, "GET", KEY))
+    successor.start()
+    assert increment(system, primary_of(system)) == 2
+
+
+def test_with_replace_lost_voters_no_only_an_operator_changes_the_voters(simulate):
+    system = simulate(Deployment(sentinel_lines=(f"sentinel replace-lost-voters {GROUP} no",)))
+    before = system.info(system.nodes[0])["sync_record_version"]
+    start_anew(system, system.sentinels)
+    system.world.run(10_000)
+    assert system.info(system.nodes[0])["sync_record_version"] == before
+
+
+def test_async_ends_the_mode_after_the_sentinels_have_gone_for_good(simulate):
+    system = simulate(BY_HAND)
+    assert increment(system, system.nodes[0]) == 1
+    for server in system.servers:
+        server.kill()
+    for node in system.nodes:
+        node.settings["replication-mode"] = "async"
+        node.start()
+    system.change_mode("async")
+    system.wait_until_whole(without=frozenset(system.sentinels))
+    assert increment(system, system.nodes[0]) == 2
+
+
+@pytest.mark.parametrize("first", ["promote", "demote"])
+def test_an_operator_exchanges_the_roles_with_replicaof(simulate, first):
+    system = simulate(BY_HAND)
+    primary, replica = system.nodes
+    assert increment(system, primary) == 1
+    steps = [(replica, "NO", "ONE"), (primary, replica.address, NODE_PORT)]
+    for node, *target in steps if first == "promote" else steps[::-1]:
+        assert system.call(node, "REPLICAOF", *target).startswith(b"OK")
+        system.world.run(20)
+    assert increment(system, replica) == 2
+    assert primary_of(system) is replica
+
+
+def test_a_promotion_without_voters_names_the_command_that_needs_none(simulate):
+    system = simulate(BY_HAND)
+    primary, replica = system.nodes
+    assert increment(system, primary) == 1
+    for server in (*system.sentinels, primary):
+        server.kill()
+    assert "FAILOVER ACCEPT-LOSS" in str(system.call(replica, "REPLICAOF", "NO", "ONE", limit_ms=5000))
+    demand(system, replica, "FAILOVER", "ACCEPT-LOSS")
+    assert increment(system, replica) == 2
+    system.heal()
+    assert increment(system, primary_of(system)) == 3
+
+
+def test_a_primary_without_its_replica_and_its_voters_serves_after_an_accepted_loss(simulate):
+    system = simulate(BY_HAND)
+    primary, replica = system.nodes
+    for server in (*system.sentinels, replica):
+        server.kill()
+    system.ask(primary, "SET", "other", "1")
+    system.world.run(5000)
+    assert "FAILOVER ACCEPT-LOSS" in system.info(primary)["sync_reason"]
+    demand(system, primary, "FAILOVER", "ACCEPT-LOSS")
+    assert increment(system, primary) == 1
+
+
+@pytest.mark.parametrize("command", ["FAILOVER", "SENTINEL FAILOVER"])
+def test_the_mode_gives_way_to_a_handover_to_a_server_that_cannot_be_a_member(simulate, command):
+    system = simulate(BY_HAND)
+    primary, replica = system.nodes
+    configure(system, [replica], "replica-priority", 0)
+    outsider = system.add_node(system.shards[0])
+    outsider.settings |= {"appendonly": "no"}
+    outsider.start()
+    system.world.run(12_000)
+    counter = Counter(system, primary)
+    system.world.run(100)
+    assert system.info(primary)["sync_members"] == "2"
+    if command == "FAILOVER":
+        demand(system, primary, "FAILOVER", "TO", outsider.address, NODE_PORT, "TIMEOUT", 10_000)
+    else:
+        demand(system, system.sentinels[0], "SENTINEL", "FAILOVER", GROUP)
+    system.change_mode("async")
+    system.expect(lambda: outsider.is_primary, "the handover")
+    system.wait_until_whole()
+    assert increment(system, outsider) == counter.acknowledged[-1] + 1

@@ -1,0 +1,273 @@
+"""A cluster without sentinels, whose nodes name no mode: some of them are the voters of each shard."""
+
+import errno
+
+import attrs
+import pytest
+
+from tests.simulation.operating import KEY, Counter, demand, logged_at, run_until_info
+from tests.simulation.sync.stage import leads
+from trivet_deploy.internal.selftest.system import Deployment, System
+from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedSentinel
+from trivet_wire.record.messages import sentinel_id
+
+pytestmark = pytest.mark.long
+
+# The node timeout of most Compose files for Redis.
+SIX_NODES = Deployment(3, sentinels=0, names_mode=False, appendfsync="always", settings={"cluster-node-timeout": 5000})
+
+
+def increment(system, node, count=1):
+    return [system.call(node, "INCR", KEY, limit_ms=10_000) for _ in range(count)][-1]
+
+
+def voters_of(node):
+    return node.server.synchronous.voting.decided().voters
+
+
+def voting_nodes(system, node):
+    return {system.node_with_id(sentinel_id(name)) for name in voters_of(node)}
+
+
+def fail_over(system, shard=0):
+    primary, replica = sorted(system.shards[shard], key=leads, reverse=True)[:2]
+    primary.kill()
+    system.expect(lambda: leads(replica), "a failover", 500)
+    return replica
+
+
+def remove(system, node):
+    """Do what `redis-cli --cluster del-node` does."""
+    system.shard_of(node).remove(node)
+    for other in system.nodes:
+        demand(system, other, "CLUSTER", "FORGET", node.state.myself.id)
+    demand(system, node, "CLUSTER", "RESET", "SOFT")
+
+
+@pytest.fixture
+def system(simulate) -> System:
+    system = simulate(SIX_NODES)
+    system.world.run(1500)
+    return system
+
+
+def test_a_replica_that_was_cut_off_is_not_promoted(system):
+    primary, replica = system.shards[0]
+    repair = system.world.cut([replica], system.servers)
+    assert increment(system, primary, 100) == 100
+    primary.kill()
+    repair()
+    system.world.run(15_000)
+    assert not replica.is_primary
+    assert "FAILOVER ACCEPT-LOSS" in str(system.call(replica, "CLUSTER", "FAILOVER", "TAKEOVER"))
+    primary.start()
+    system.wait_until_whole()
+    assert increment(system, primary) == 101
+
+
+def test_the_voters_are_the_primaries_and_two_replicas(system):
+    for primary, replica in system.shards:
+        voters = voting_nodes(system, primary)
+        assert len(voters) == 5
+        assert voters > {replica, *(shard[0] for shard in system.shards)}
+
+
+@pytest.mark.parametrize(("fault", "limit_ms"), [("kill", 100), ("lose_power", 500), ("pause", 2400)])
+def test_a_failover_does_not_wait_for_the_node_timeout(system, fault, limit_ms):
+    primary, replica = system.shards[0]
+    counter = Counter(system, primary)
+    system.world.run(500)
+    getattr(primary, fault)()
+    if fault == "lose_power":
+        system.world.cut([primary], system.world.machines)
+    system.expect(lambda: leads(replica), "a failover", limit_ms)
+    assert increment(system, replica) > counter.acknowledged[-1]
+
+
+def test_a_process_that_stops_briefly_keeps_its_role(system):
+    primary = system.nodes[0]
+    counter = Counter(system, primary)
+    system.world.run(500)
+    primary.pause()
+    system.world.run(1500)
+    primary.resume()
+    system.world.run(2000)
+    assert (leads(primary), counter.errors) == (True, [])
+
+
+def test_a_raised_node_timeout_replaces_both_limits(simulate):
+    system = simulate(attrs.evolve(SIX_NODES, settings={"cluster-node-timeout": 20_000}))
+    primary, replica = system.shards[0]
+    system.world.cut([primary], system.world.machines)
+    system.world.run(15_000)
+    assert not replica.is_primary
+    system.expect(lambda: leads(replica), "a failover", 8000)
+
+
+def test_a_replica_that_alone_misses_its_primary_does_not_take_over(system):
+    primary, replica = system.shards[0]
+    system.world.cut([primary], [replica])
+    system.world.run(8000)
+    assert (leads(primary), replica.is_primary) == (True, False)
+
+
+def test_a_primary_with_a_full_disk_is_replaced(system):
+    primary, replica = system.shards[0]
+    assert increment(system, primary) == 1
+    primary.storage.write_error = errno.ENOSPC
+    system.ask(primary, "SET", "{b}other", "1")
+    system.expect(lambda: leads(replica), "a failover", 4000)
+    assert increment(system, replica) == 2
+
+
+def test_the_cluster_serves_without_all_its_replicas(system):
+    for _, replica in system.shards:
+        replica.lose_power()
+    assert increment(system, system.nodes[0]) == 1
+
+
+def test_two_of_three_primaries_can_fail_at_once(system):
+    system.shards[1][0].kill()
+    replica = fail_over(system)
+    system.expect(lambda: leads(system.shards[1][1]), "the other failover", 500)
+    assert increment(system, replica) == 1
+
+
+def test_voters_are_spread_over_the_hosts(simulate):
+    system = simulate(SIX_NODES, is_formed=False)
+    for node, host in zip(system.nodes, "xyxzxx", strict=True):
+        node.settings["host-id"] = host
+    system.form()
+    system.world.run(3000)
+    for primary, _ in system.shards:
+        assert sorted(node.settings["host-id"] for node in voting_nodes(system, primary)) == ["x", "y", "z"]
+
+
+def test_removed_nodes_are_replaced_as_voters(system):
+    replicas = [replica for _, replica in system.shards]
+    for replica in replicas[1:]:
+        remove(system, replica)
+    system.world.run(1000)
+    assert voting_nodes(system, system.nodes[0]) == {shard[0] for shard in system.shards}
+    assert increment(system, fail_over(system)) == 1
+
+
+@pytest.mark.parametrize("loss", ["reset", "votes", "damaged votes", "disk"])
+def test_a_voter_that_has_lost_its_votes_is_replaced(system, loss):
+    primary = system.nodes[0]
+    [voter] = [node for node in voting_nodes(system, primary) - {system.nodes[1]} if not node.is_primary]
+    [name] = [each for each in voters_of(primary) if sentinel_id(each) == voter.state.myself.id]
+    if loss == "reset":
+        demand(system, voter, "CLUSTER", "RESET", "SOFT")
+    else:
+        voter.kill()
+        if loss == "damaged votes":
+            voter.storage.put("nodes.conf.votes", voter.storage.files()["nodes.conf.votes"].replace(b"[", b"[ 1", 1))
+        else:
+            voter.storage.wipe() if loss == "disk" else voter.storage.remove("nodes.conf.votes")
+        voter.start()
+    system.expect(lambda: name not in voters_of(primary), "another voter", 6000)
+    assert len(voters_of(primary)) == 5
+
+
+def test_the_members_replace_a_lost_majority_of_the_voters(system):
+    others = system.nodes[2:]
+    for node in others:
+        node.kill()
+        node.storage.remove("nodes.conf.votes")
+        node.start()
+    system.world.run(4000)
+    system.wait_until_whole()
+    assert increment(system, fail_over(system)) == 1
+
+
+def test_a_primary_that_has_lost_its_data_files_does_not_serve(system):
+    primary, replica = system.shards[0]
+    assert increment(system, primary) == 1
+    replica.kill()
+    primary.kill()
+    for name in ("appendonlydir", "appendonlydir-appendonly.aof.in-sync", "nodes.conf.votes"):
+        primary.storage.remove(name)
+    primary.start()
+    system.world.run(8000)
+    assert "waiting for the data" in str(system.call(primary, "GET", KEY))
+    replica.start()
+    system.wait_until_whole()
+    assert increment(system, replica) == 2
+
+
+def test_all_nodes_lose_power_and_keep_their_roles(system):
+    assert increment(system, system.nodes[0]) == 1
+    for node in system.nodes:
+        node.lose_power()
+    for node in system.nodes[::-1]:
+        node.start()
+        system.world.run(200)
+    system.wait_until_whole()
+    assert increment(system, system.nodes[0]) == 2
+
+
+def test_a_cluster_is_formed_again_from_reset_nodes(system):
+    for node in system.nodes[1::2] + system.nodes[::2]:
+        demand(system, node, "CLUSTER", "RESET", "SOFT")
+    for node in system.nodes:
+        demand(system, node, "CLUSTER", "MEET", system.nodes[0].address, NODE_PORT)
+    system.expect(lambda: all(len(node.state.nodes) == 6 for node in system.nodes), "the meeting")
+    for index, (primary, replica) in enumerate(system.shards):
+        demand(system, primary, "CLUSTER", "ADDSLOTSRANGE", index * 16384 // 3, (index + 1) * 16384 // 3 - 1)
+        system.expect(
+            lambda primary=primary, replica=replica: not replica.state.nodes[primary.state.myself.id].is_handshaking(),
+            "an ID",
+        )
+        demand(system, replica, "CLUSTER", "REPLICATE", primary.state.myself.id)
+    system.wait_until_whole()
+    assert increment(system, fail_over(system)) == 1
+
+
+def test_the_mode_ends_when_fewer_than_three_nodes_are_left(simulate):
+    system = simulate(attrs.evolve(SIX_NODES, shards=1, replicas=2))
+    primary = system.nodes[0]
+    remove(system, system.nodes[2])
+    system.change_mode("async")
+    system.wait_until_whole()
+    system.world.run(6000)
+    assert logged_at(primary, "the cluster has only 2 of the 3 nodes that could vote")
+    system.nodes[1].kill()
+    assert increment(system, primary) == 1
+
+
+def test_without_a_majority_takeover_names_the_command_that_needs_none(system):
+    assert increment(system, system.nodes[0]) == 1
+    replicas = [replica for _, replica in system.shards]
+    for primary, _ in system.shards:
+        primary.kill()
+    assert "FAILOVER ACCEPT-LOSS" in str(system.call(replicas[0], "CLUSTER", "FAILOVER", "TAKEOVER", limit_ms=5000))
+    for replica in replicas:
+        demand(system, replica, "FAILOVER", "ACCEPT-LOSS")
+    system.expect(lambda: replicas[0].state.healthy, "the cluster to be up")
+    assert increment(system, replicas[0]) == 2
+    system.heal()
+    system.wait_until_whole()
+    assert increment(system, replicas[0]) == 3
+
+
+@pytest.mark.parametrize("option", ["FORCE", "TAKEOVER"])
+def test_a_forced_failover_replies_when_the_node_serves(system, option):
+    primary, replica = system.shards[0]
+    assert increment(system, primary) == 1
+    demand(system, replica, "CLUSTER", "FAILOVER", option)
+    assert increment(system, replica) == 2
+
+
+def test_sentinels_take_the_votes_over_and_the_nodes_take_them_back(system):
+    primary = system.nodes[0]
+    lines = [f"sentinel monitor-cluster group {primary.address} {NODE_PORT} 2"]
+    system.sentinels += [SimulatedSentinel(system.world, f"sentinel{n}", f"127.2.0.{n}", lines) for n in (1, 2, 3)]
+    system.heal()
+    for node in system.nodes:
+        run_until_info(system, node, sync_voter_kind="sentinels", sync_voters="3")
+    for sentinel in system.sentinels:
+        sentinel.kill()
+    for node in system.nodes:
+        run_until_info(system, node, sync_voter_kind="nodes")
+    assert increment(system, fail_over(system)) == 1
