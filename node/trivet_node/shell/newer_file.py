@@ -63,6 +63,7 @@ class Found:
     # The note names this snapshot, or says that the append-only file has ended.
     is_own: bool = False
     has_ended: bool = False
+    # The rest matters only if there is a file and the snapshot is not the node's own.
     # backups.py shows that someone has replaced the snapshot.
     is_backup: bool = False
     # The snapshot began after the last change of the append-only file; or that file has commands from after it.
@@ -129,20 +130,24 @@ class NewerFile:
     def _collect(self, is_member: bool) -> Found:
         disk, note, files, snapshot = self._disk, self._note, self._files(), self._snapshot()
         commands = [path for path in files if ".base." not in path.name and disk.is_file(path)]
-        written = [path for path in commands if disk.size(path)]
         # Nodes with different names for their files can share a directory.
         is_unused_file = bool(commands) and (note is None or self._place() in note.snapshots)
-        snapshot_s = self._changed_s([snapshot])
-        return Found(
+        found = Found(
             self._config.appendonly,
             has_file=bool(files) if self._config.appendonly else is_unused_file,
             has_snapshot=disk.is_file(snapshot),
             has_note=note is not None,
             is_own=self._is_own(),
             has_ended=note is not None and note.ended != "",
+        )
+        if not found.has_file or found.is_own:
+            return found
+        written, snapshot_s = [path for path in commands if disk.size(path)], self._changed_s([snapshot])
+        return attrs.evolve(
+            found,
             is_backup=backups.is_replaced(disk, snapshot),
             is_later=self._changed_s([*files, self._path("manifest")]) < min(snapshot_s, self._began_s()),
-            is_earlier=bool(written) and (not disk.is_file(snapshot) or self._changed_s(written) > snapshot_s),
+            is_earlier=bool(written) and (not found.has_snapshot or self._changed_s(written) > snapshot_s),
             is_member=is_member,
         )
 

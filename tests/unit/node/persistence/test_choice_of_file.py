@@ -29,5 +29,12 @@ def test_times_alone_cost_no_member_its_file():
     assert choices(appendonly=True, has_note=False, is_backup=False, is_member=True) == {Choice.APPEND_ONLY_FILE}
 
 
+def test_the_first_facts_decide_without_a_file_or_with_the_own_snapshot():
+    """NewerFile then collects no others. Only a note can name a snapshot as the node's own."""
+    for found in (one for one in ALL if not one.has_file or (one.is_own and one.has_note)):
+        first = attrs.evolve(found, is_backup=False, is_later=False, is_earlier=False, is_member=False)
+        assert choose(first) is choose(found)
+
+
 def test_a_start_without_an_append_only_file_is_never_refused():
     assert Choice.REFUSE not in choices(has_file=False)
