@@ -14,6 +14,8 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO, Final
 
+import attrs
+
 from trivet_node.persistence.aof import WAITS_FOR_BASE, time_annotation
 from trivet_node.persistence.aof_history import LoadedTimes
 from trivet_node.persistence.aof_manifest import DAMAGED, EDITED, Manifest, ManifestError, decode_manifest
@@ -107,7 +109,8 @@ class AofFiles(AofControl):
         if was_edited:
             result = "This replica copies its primary" if server.role.is_replica else "Replicas copy these data"
             server.log.warning(f"The append-only file was edited, so its offset does not count. {result} anew.")
-        return Start(start.saved, start.boot_id, True, loading.point, was_edited, was_repaired, loading.was_torn)
+        start = attrs.evolve(start, has_files=True, point=loading.point, was_torn=loading.was_torn)
+        return attrs.evolve(start, was_edited=was_edited, was_repaired=was_repaired)
 
     async def _store_unsynced(self) -> None:
         """Write all commands to disk again that no clean stop has covered. Raises AofError.

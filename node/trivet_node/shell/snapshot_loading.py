@@ -47,7 +47,7 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles, ne
     reader = None
     try:
         start = _read_state_file(server)
-        is_snapshot_newer = newer.is_snapshot(is_member=start.saved.node_id in start.saved.member_nodes())
+        is_snapshot_newer = newer.is_snapshot(is_member=start.saved.is_member())
         if not is_snapshot_newer:
             start = await aof.load(start)
         if not start.has_files:

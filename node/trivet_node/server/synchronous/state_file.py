@@ -21,7 +21,7 @@ def read(server: Server) -> Start:
     """Return what a start knows before it loads data. Raises OSError, and ValueError with a text for the log."""
     file = server.drivers.in_sync
     saved = parse_state(text) if (text := file.load()) else SavedState("", "")
-    if (conflict := sync_conflict(server.config)) and saved.node_id in saved.member_nodes():
+    if (conflict := sync_conflict(server.config)) and saved.is_member():
         raise ValueError(f"this node is in the in-sync set, and {conflict}")
     return Start(saved, file.boot_id)
 

@@ -52,6 +52,9 @@ class SavedState:
     def member_nodes(self) -> list[str]:
         return [one.node for one in members_of(self.record)]
 
+    def is_member(self) -> bool:
+        return self.node_id in self.member_nodes()
+
 
 @attrs.frozen
 class Start:
