@@ -72,9 +72,9 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles, ne
     server.snapshots.loaded(int(server.keyspace.dirty))
     try:
         _resume(server, start if reader is None else attrs.evolve(start, point=history_point(reader.aux_fields)), aof)
-    except OSError as error:
+    except AofError as error:
         close_unchanged(server)
-        server.log.warning(f"Cannot record that the append-only file was edited or repaired: {error}. Exiting.")
+        server.log.warning(f"{error}. Exiting.")
         # Clients may be served once more before the process ends.
         set_check(server, CHECK_LOADING, True)
         return False
@@ -110,18 +110,24 @@ def _guard_backup(host: Host, server: Server, path: Path, *, is_loaded: bool) ->
 
 
 def _resume(server: Server, start: Start, aof: AofFiles) -> None:
-    """Take up replication with the loaded data. Raises OSError."""
+    """Take up replication with the loaded data. Raises AofError."""
     # A replica cannot continue an open slot migration: it needs a full synchronization.
     point = None if server.slot_imports and server.replication.primary_link else start.point
     if point is not None and (not point.has_more or recovery.may_keep_torn_point(server)):
         roles.resume_history(server, point)
-    has_record = synchronous.start(server, start)
+    try:
+        has_record = synchronous.start(server, start)
+    except OSError as error:
+        raise AofError(f"Cannot write the state file {state_file_name(server.config)}: {error}") from error
     if point is not None and not has_record:
         # Also after a shutdown, because the files can be an older copy.
         recovery.begin(server, point if point.has_more else None)
     elif point is None and not start.was_edited:
         recovery.note_empty_start(server, aof.continues_empty_start)
-    aof.finish_start(start)
+    try:
+        aof.finish_start(start)
+    except OSError as error:
+        raise AofError(f"Cannot record that the append-only file was edited or repaired: {error}") from error
 
 
 async def load_keys(host: Host, server: Server, reader: RdbReader) -> None:

@@ -116,6 +116,28 @@ def test_another_base_file_is_noticed_and_a_rewrite_is_no_edit(simulate, how, pr
     check_copies(system, b"1", b"2")
 
 
+@pytest.mark.parametrize(
+    ("shape", "message"),
+    [
+        ("no sentinels", "Cannot record that the append-only file was edited"),
+        ("sync", "Cannot write the state file appendonlydir-appendonly.aof.in-sync"),
+    ],
+    ids=["manifest", "state file"],
+)
+def test_a_start_that_cannot_record_an_edit_names_the_file(simulate, shape, message):
+    system = simulate(SHAPES[shape])
+    primary = system.nodes[0]
+    write(system, "SET {b}old 1", "FLUSHALL")
+    stop(system)
+    change(primary, lambda data: data.split(FLUSHALL)[0])
+    run_tool(primary, "--accept-edit")
+    primary.storage.write_error = errno.ENOSPC
+    assert message in refusal(primary)
+    primary.storage.write_error = 0
+    start(system)
+    check_copies(system, b"1", None)
+
+
 def test_an_edit_outlasts_a_crash_and_costs_one_full_synchronization(simulate):
     system = simulate(PLAIN)
     primary = system.nodes[0]
