@@ -21,6 +21,7 @@ from trivet_client.arguments import pack_command
 from trivet_client.core.calls import RETRY_CODES, Call
 from trivet_client.core.link import Bookmarks, Exchange, Link
 from trivet_client.core.machine import Machine
+from trivet_client.core.nodes import wants_receipts
 from trivet_client.options import Options
 from trivet_wire.reply_reader import ErrorReply
 
@@ -34,7 +35,7 @@ _ANSWER_VALID_S: Final = 1.0
 
 def can_continue_watch(watch: Call, options: Options) -> bool:
     """While a slot moves, the stream of neither node has all changes of its keys."""
-    return options.retry_lost == "auto" and bool(options.retry_timeout_s) and not watch.asking_at
+    return wants_receipts(options) and not watch.asking_at
 
 
 def ask_for_watch(machine: Machine, link: Link, watch: Call, options: Options) -> None:

@@ -57,6 +57,10 @@ class AbandonedWrite(NamedTuple):
         return len(self.exchange.replies) < self.exchange.count and not self.link.is_closed
 
 
+def wants_receipts(options: Options) -> bool:
+    return options.retry_lost == "auto" and bool(options.retry_timeout_s)
+
+
 class Offer:
     """What a server has answered when links have asked for a session, or for bookmarks."""
 
@@ -411,7 +415,7 @@ class Nodes:
                 node.is_primary, node.replaced_at = not node.is_primary, now if node.is_primary else -math.inf
             if has_left := node.is_listed and node.address not in alive:
                 node.left_at = min(node.left_at, now)
-            has_receipts = self.options.retry_lost == "auto" and not node.sessions.are_refused
+            has_receipts = wants_receipts(self.options) and not node.sessions.are_refused
             if (has_left or (has_receipts and now - node.replaced_at < _LEAVING_S)) and node.is_slow(now):
                 node.close(ConnectionError("the node has failed"))
 

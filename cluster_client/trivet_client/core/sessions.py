@@ -41,6 +41,7 @@ from trivet_client.core.calls import Call, TransactionCall
 from trivet_client.core.discovery import search_pause_s
 from trivet_client.core.link import CLOSE_SESSION, TICK_S, Exchange, Link
 from trivet_client.core.machine import Job, Machine
+from trivet_client.core.nodes import wants_receipts
 from trivet_client.core.order import is_repeatable
 from trivet_client.options import Options
 from trivet_wire.addresses import Address
@@ -114,7 +115,7 @@ class CoveredExchange(Exchange):
 
 def cover(machine: Machine, link: Link, calls: Sequence[Call], options: Options) -> bool:
     """Return whether a session covers these calls, which the caller submits next. Open it if the link has none."""
-    if options.retry_lost != "auto" or not options.retry_timeout_s or not any(map(is_recorded_write, calls)):
+    if not wants_receipts(options) or not any(map(is_recorded_write, calls)):
         return False
     if link.session is None:
         if machine.nodes.at(link.address).sessions.are_refused:
