@@ -105,7 +105,7 @@ def next_request(server: Server, state: ClusterState, sent: Discard) -> bytes:
     """Return the request to discard keys, encoded; empty if it was sent, or must wait."""
     if sent.number != 0 or not _is_primary_for_certain(server, state):
         return b""
-    if state.table.ledger and not server.held_replies.is_confirmed("discard", sent):
+    if (state.table.ledger and not server.held_replies.is_confirmed("discard", sent)) or state.is_saving:
         return b""
     arguments = _new_fence(server, state)
     if state.is_saving:
