@@ -8,7 +8,7 @@ that the stream goes directly to its reply buffer, and it acknowledges offsets b
 from typing import Final, final
 
 from trivet_node.changes import Changes
-from trivet_node.clients.client import Client
+from trivet_node.clients.client import CLOSING, Client
 from trivet_wire.units import MS_PER_S
 
 # The client has sent REPLCONF, but no PSYNC yet.
@@ -66,6 +66,10 @@ class Replica:
         self.snapshot_offset: int = 0
         self.held: list[bytes] = []
         self.held_bytes: int = 0
+
+    def is_member_link(self) -> bool:
+        """Return whether this link carries the questions and answers of synchronous replication."""
+        return self.member != "" and self.state == ONLINE and self.client.flags & CLOSING == 0
 
     def host(self) -> str:
         return self.announced_host or self.client.host()

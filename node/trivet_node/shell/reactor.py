@@ -359,9 +359,10 @@ class Reactor(SocketControl):
         """If a member has answered, leave the clients to the next poll, so that held replies do not wait for them."""
         if len(events) < 2 or self.engine.server.held_replies.is_drained():
             return events
-        links = [each.client.fd for each in self.engine.server.replication.replicas.connected if each.member]
-        for fd, mask in events:
-            if fd in links and mask == READABLE:
+        replicas = self.engine.server.replication.replicas.connected
+        for replica in replicas:
+            if replica.is_member_link() and (replica.client.fd, READABLE) in events:
+                links = [each.client.fd for each in replicas if each.is_member_link()]
                 return [event for event in events if event[0] in links or event[0] not in self._sockets]
         return events
 

@@ -6,7 +6,7 @@
 replication/member_messages.py has the messages, and machine/acknowledgements.py the rules.
 """
 
-from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, CLOSING, Client
+from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, Client
 from trivet_node.replication.member_messages import (
     FAILED,
     MEMBER,
@@ -31,7 +31,7 @@ def ask_if_due(server: Server) -> None:
         return
     ledger = "" if server.cluster is None else server.cluster.state.table.ledger
     for replica in server.replication.replicas.connected:
-        if _is_member_link(replica):
+        if replica.is_member_link():
             question.ledger = "" if acknowledgements.has_ledger(replica.member) else ledger
             replica.client.reply.raw(question.encode())
             server.mark_pending(replica.client)
@@ -56,13 +56,11 @@ def receive_acknowledgement(server: Server, replica: Replica, message: Acknowled
     is_following = replica.state == ONLINE and message.offset <= server.replication.history.offset
     if not (held.is_on and is_following and server.role.is_primary and replica.member == message.member):
         return
-    progress = acknowledgements.progress.get(message.member)
-    if progress is not None and progress.replica is not None and progress.replica is not replica:
-        # After a cut, the last packets of the member's former link can arrive later than those of its new one.
-        is_former = replica.client.id < progress.replica.client.id
-        server.close_client(replica.client if is_former else progress.replica.client, CLOSE_NOW)
-        if is_former:
-            return
+    progress, former = acknowledgements.progress.get(message.member), acknowledgements.former_link(replica)
+    if former is not None:
+        server.close_client(former.client, CLOSE_NOW)
+    if former is replica:
+        return
     if progress is None and message.status == MEMBER:
         server.tick_soon()
     elif progress is not None and message.status == FAILED and message.member in acknowledgements.awaited:
@@ -76,13 +74,9 @@ def receive_acknowledgement(server: Server, replica: Replica, message: Acknowled
 def give_up(server: Server) -> None:
     """Tell the members that they need not wait for the end of their leases. This node must run no command on data."""
     for replica in server.replication.replicas.connected:
-        if _is_member_link(replica):
+        if replica.is_member_link():
             replica.client.reply.raw(Farewell.GIVES_UP.encode())
             server.close_client(replica.client, CLOSE_AFTER_REPLY)
-
-
-def _is_member_link(replica: Replica) -> bool:
-    return replica.member != "" and replica.state == ONLINE and replica.client.flags & CLOSING == 0
 
 
 def receive_question(server: Server, client: Client, question: Question | None) -> None:

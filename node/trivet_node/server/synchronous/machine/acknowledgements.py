@@ -230,6 +230,13 @@ class Acknowledgements:
             self._promised_ms = 0
         return progress
 
+    def former_link(self, replica: Replica) -> Replica | None:
+        """If a member has another link than this one, return the older of the two. Its packets can arrive last."""
+        progress = self.progress.get(replica.member)
+        if progress is None or progress.replica is None or progress.replica is replica:
+            return None
+        return replica if replica.client.id < progress.replica.client.id else progress.replica
+
     def forget_link(self, replica: Replica, now_ms: int) -> None:
         """Handle the loss of a link. What a member has stored and answered stays valid."""
         progress = self.progress.get(replica.member)
