@@ -44,7 +44,7 @@ from trivet_node.cluster.effects import (
 )
 from trivet_node.cluster.endpoint import EXTERNAL_ENDPOINT, PLAIN_PORT, TLS_PORT
 from trivet_node.cluster.machine import ClusterMachine
-from trivet_node.cluster.nodes import NEVER, NO_FAILOVER, new_id
+from trivet_node.cluster.nodes import NEVER, NO_FAILOVER, new_id, same_shard
 from trivet_node.cluster.options import IN_SYNC, NO_FILES, ClusterOptions
 from trivet_node.cluster.sending import announce
 from trivet_node.cluster.slot_export import GRANTED
@@ -612,8 +612,19 @@ def _drop_slots(server: Server, slots: int, copied: int = 0) -> None:
             copied |= export.migration.slots
     replaced_data.keep_slots(server, slots & ~copied)
     if drop_slots(server.keyspace, slot_flags(slots)):
+        if _has_successor_for(server, slots):
+            # The deletion would make these data look newer than those of the successor, which still needs the keys.
+            roles.leave_history(server)
         ranges = [b"%d" % slot for each in slot_ranges(slots) for slot in each]
         _propagate_deletion(server, [b"CLUSTER", b"SYNCSLOTS", b"DROP", *ranges])
+
+
+def _has_successor_for(server: Server, slots: int) -> bool:
+    """Return whether another primary of this node's shard has some of the slots, and offsets decide who is newer."""
+    state = None if server.cluster is None else server.cluster.state
+    if state is None or state.follows_record:
+        return False
+    return any(node.slots & slots != 0 and same_shard(node, state.myself) for node in state.other_nodes())
 
 
 def _propagate_deletion(server: Server, command: list[bytes]) -> None:

@@ -190,8 +190,8 @@ def test_a_successor_that_was_down_during_a_move_key_by_key_takes_the_slot(simul
     assert replica.claims(slot)
 
 
-@pytest.mark.xfail(strict=True, reason="without a ledger, a restarted source has forgotten that it permitted a claim")
-def test_a_restarted_source_keeps_its_writes_if_the_target_was_cut_off_with_its_claim(simulate):
+def test_a_restarted_source_loses_its_writes_if_the_target_was_cut_off_with_its_claim(simulate):
+    """Without a ledger, it has forgotten that it permitted the claim. Valkey 9.1 loses the same writes."""
     system = simulate(Deployment(shards=3, sentinels=0, mode="async", appendfsync="always"))
     (source, _), (target, _), _ = system.shards
 
@@ -205,17 +205,20 @@ def test_a_restarted_source_keeps_its_writes_if_the_target_was_cut_off_with_its_
     system.expect(lambda: not source.is_up, "the claim")
     source.start()
     system.world.run(300)
-    is_acknowledged = system.call(source, "SET", KEY, "new") == b"OK"
+    demand(system, source, "SET", KEY, "set aside")
     system.heal()
     system.wait_until_whole()
-    (owner,) = [node for node in system.nodes if node.claims(SLOT)]
-    assert system.call(owner, "GET", KEY) == (b"new" if is_acknowledged else None)
+    assert system.call(target, "GET", KEY) is None
+    assert any(b"set aside" in data for name, data in source.storage.files().items() if name.startswith("replaced-"))
 
 
-@pytest.mark.xfail(strict=True, reason="a node that has set the keys of its lost slots aside still counts as newer")
-def test_a_replaced_target_does_not_take_its_shard_back_without_the_keys(simulate):
-    system = simulate(Deployment(shards=2, mode="async", appendfsync=""))
-    (target, replica), (source, _) = system.shards
+@pytest.mark.parametrize(
+    ("appendfsync", "replicas", "restarts"), [("", 1, False), ("", 2, False), ("", 1, True), ("always", 1, True)]
+)
+def test_a_replaced_target_does_not_take_its_shard_back_without_the_keys(simulate, appendfsync, replicas, restarts):
+    """It has deleted the keys of the slots that its successor has. That must not make its data the newer ones."""
+    system = simulate(Deployment(shards=2, replicas=replicas, mode="async", appendfsync=appendfsync))
+    (target, *others), (source, *_) = system.shards
     slot, repairs = source.state.myself.slots.bit_length() - 1, []
     demand(system, target, "SET", "{b}own", "kept")
 
@@ -225,15 +228,17 @@ def test_a_replaced_target_does_not_take_its_shard_back_without_the_keys(simulat
 
     system.world.step_watchers.append(cut_off)
     system.ask(source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target.state.myself.id)
-    system.expect(lambda: replica.is_primary, "the failover")
+    system.expect(lambda: any(node.is_primary for node in others), "the failover")
+    (replica,) = [node for node in others if node.is_primary]
     demand(system, replica, "SAVE")
     # The former primary becomes a replica, but its full synchronization does not end.
     replica.job_s = (6.0, 6.0)
     repairs[0]()
     system.expect(lambda: not target.is_primary, "the return of the former primary")
-    replica.kill()
-    replica.start()
+    for node in (target, replica) if restarts else (replica,):
+        node.kill()
+        node.start()
     system.world.run(20_000)
     system.wait_until_whole()
-    owner = next(node for node in (target, replica) if node.is_primary)
+    owner = next(node for node in system.shards[0] if node.is_primary)
     assert system.call(owner, "GET", "{b}own") == b"kept"

@@ -6,6 +6,7 @@
     give_up_data()           an operator has named the primary
     become_primary()         a replica is promoted
     accept_divergence()      a replica whose data differs from its primary's has become a primary
+    leave_history()          a primary's data no longer descend from those of its shard
 
 (Redis: replicationSetMaster, replicationUnsetMaster.)
 """
@@ -118,9 +119,15 @@ def accept_divergence(server: Server) -> None:
     replication = server.replication
     if replication.divergence and server.role.is_primary:
         server.log.warning(f"This primary lacks writes of its former primary: {replication.divergence}")
-        replication.history.start_new(new_replication_id(server.random))
-        aof.record_point(server)
+        leave_history(server)
         divergence.end(server)
+
+
+def leave_history(server: Server) -> None:
+    """Start a history that continues no other, so that this primary's data count as no later state of its shard."""
+    server.replication.history.start_new(new_replication_id(server.random))
+    aof.record_point(server)
+    disconnect_replicas(server)
 
 
 def resume_history(server: Server, point: HistoryPoint) -> None:
