@@ -212,3 +212,23 @@ def test_a_replica_lags_while_an_operator_pauses_its_writes(simulate, is_paused)
         assert system.call(replica, "FLUSHALL") == b"OK"
         with needless_loss():
             load.losses.check([replica])
+
+
+@pytest.mark.parametrize("cause", ["another replica is passed over", "it has dropped its data"])
+def test_an_empty_successor_without_files_is_excused_only_if_all_copies_have_stopped(simulate, cause):
+    system = simulate(Deployment(replicas=2, sentinels=0, mode="async", appendfsync="", settings={"save": ""}))
+    load, (primary, replica, other) = loaded(system, 3000), system.nodes
+    load.stop()
+    system.world.run(1000)
+    primary.kill()
+    if cause == "it has dropped its data":
+        other.kill()
+        assert system.call(replica, "CONFIG", "SET", "replica-read-only", "no") == b"OK"
+        assert system.call(replica, "FLUSHALL") == b"OK"
+    else:
+        replica.kill()
+        replica.start()
+    system.world.run(100)
+    assert system.call(replica, "REPLICAOF", "NO", "ONE") == b"OK"
+    with needless_loss():
+        load.losses.check([replica])

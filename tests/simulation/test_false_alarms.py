@@ -112,6 +112,20 @@ def test_a_shard_need_not_go_on_with_a_replica_whose_data_have_expired_before_it
     run_until_logged(system, replica, "To accept the loss")
 
 
+@pytest.mark.parametrize("is_primary_first", [False, True])
+def test_both_nodes_of_a_shard_without_files_lose_their_memory(simulate, is_primary_first):
+    """`Losses` does not count on the data of a primary that has stopped, because they were only in its memory."""
+    system = simulate(Deployment(mode="async", appendfsync="", settings={"save": ""}))
+    load, (primary, replica) = loaded(system, 3000), system.nodes
+    replica.lose_power()
+    system.world.run(1000)
+    for step in (primary.kill, replica.start) if is_primary_first else (replica.start, primary.kill):
+        step()
+        system.world.run(1)
+    system.expect(lambda: replica.is_primary, "the failover")
+    assert Reason.UNSAVED in check(load, primary)
+
+
 def test_a_replica_stops_between_its_saved_claim_and_its_new_role(simulate):
     """Its next start counts as its promotion."""
     system = simulate(VOTING)

@@ -15,6 +15,8 @@ Each lost write to the plain log needs an excuse (excuses.py). Only these events
     a replaced primary restarts, no cluster     its own, until it settles                             RETURNED
     a node restarts without writes that its     those that no other node has                          UNSAVED
     disk did not need to have yet               those that only nodes with a fault have               OLDER_PRIMARY
+    a node of a shard without files is          those that only stopped nodes have had                UNSAVED
+    promoted, and is empty since its start
     a node loses its files or leaves its shard  those that no other node has                          LOST_DISK
     a primary restarts empty, no cluster        its own of ten seconds, until its shard has settled   EMPTY_PRIMARY
     one of the first two events, or such a      those to that slot until the move has ended           KEY_MOVE
@@ -315,6 +317,14 @@ class Losses:
             self._excuse_lag(node)
         if reason is not None:
             self._interrupt_moves(node, known_ms)
+            self._excuse_lost_memory(node)
+
+    def _excuse_lost_memory(self, node: SimulatedNode) -> None:
+        """Without files, a stopped primary has lost its data. Its successor may have lost them in a restart, too."""
+        if self._system.shape.has_files or self._conditions.has_followed(node) or self._values(node):
+            return
+        running = [each for each in self._system.nodes if each.is_ready]
+        self._grant(Reason.UNSAVED, node, self._values(*self._system.shard_of(node)) - self._values(*running))
 
     def _reason_of_promotion(self, node: SimulatedNode) -> Reason | None:
         """Return None if the promotion must lose nothing: the primary has paused for it, or has had no fault."""
