@@ -134,17 +134,19 @@ def test_sentinels_do_not_return_to_a_dead_former_primary_when_a_later_one_loses
 
 
 @pytest.mark.release
-@pytest.mark.xfail(strict=True, reason="as in Valkey, a promotion drops the stream that CLIENT PAUSE has held back")
-def test_a_replica_that_is_promoted_during_client_pause_keeps_the_writes_that_it_has_received(simulate):
+def test_a_replica_that_is_promoted_during_client_pause_loses_the_writes_that_it_has_postponed(simulate):
+    """Valkey 9.1 loses the same writes."""
     system = simulate(Deployment(shards=2, mode="async"))
     primary, replica = system.shards[0]
+    assert system.call(primary, "SET", "{b}earlier", "1") == b"OK"
+    system.world.run(MESSAGES_MS)
     assert system.call(replica, "CLIENT", "PAUSE", 5000, "WRITE") == b"OK"
     assert system.call(primary, "SET", "b", "1") == b"OK"
     system.world.run(500)
     primary.kill()
     system.wait_until_whole(without=frozenset([primary]))
     system.world.run(5000)
-    assert system.call(replica, "GET", "b") == b"1"
+    assert system.call(replica, "MGET", "{b}earlier", "b") == [b"1", None]
 
 
 def test_a_successor_with_an_old_snapshot_asks_the_former_primary_after_a_long_load(simulate):
@@ -170,25 +172,8 @@ def test_a_successor_with_an_old_snapshot_asks_the_former_primary_after_a_long_l
     assert system.call(primary, "GET", "b") == b"1"
 
 
-_WRITE_WITHOUT_KEYS = pytest.mark.xfail(strict=True, reason="as in Valkey, it runs while the cluster is down")
-_LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"
-
-
-@pytest.mark.release
-@pytest.mark.parametrize(
-    "command",
-    [
-        ("PING",),
-        ("SCAN", 0, "COUNT", 1000),
-        ("RANDOMKEY",),
-        ("WAIT", 1, 10),
-        ("WAITAOF", 0, 1, 10),
-        pytest.param(("FUNCTION", "LOAD", _LIBRARY), marks=_WRITE_WITHOUT_KEYS),
-    ],
-    ids=lambda command: command[0],
-)
-def test_a_restarted_primary_without_a_majority_does_not_hide_the_newer_data_of_a_replica(simulate, command):
-    """The deletions of expired keys, or a request for acknowledgements, would raise its offset above the replica's."""
+def primary_after_a_command_without_a_majority(simulate, command):
+    """The primary restarts without the key b, which its replica has, and runs `command` while the cluster is down."""
     system = simulate(Deployment(shards=2, sentinels=0, mode="async", appendfsync=""))
     (primary, _), others = system.shards
     for number in range(10):
@@ -204,8 +189,30 @@ def test_a_restarted_primary_without_a_majority_does_not_hide_the_newer_data_of_
     system.heal()
     system.wait_until_whole()
     (successor,) = [node for node in system.shards[0] if node.is_primary]
-    assert system.call(successor, "GET", "b") == b"1"
-    system.expect(lambda: system.call(successor, "DBSIZE") == 1, "the deletion of the expired keys")
+    return system, successor
+
+
+@pytest.mark.release
+@pytest.mark.parametrize(
+    "command",
+    [("PING",), ("SCAN", 0, "COUNT", 1000), ("RANDOMKEY",), ("WAIT", 1, 10), ("WAITAOF", 0, 1, 10)],
+    ids=lambda command: command[0],
+)
+def test_a_restarted_primary_without_a_majority_does_not_hide_the_newer_data_of_a_replica(simulate, command):
+    """The deletions of expired keys, or a request for acknowledgements, would raise its offset above the replica's."""
+    system, primary = primary_after_a_command_without_a_majority(simulate, command)
+    assert system.call(primary, "GET", "b") == b"1"
+    system.expect(lambda: system.call(primary, "DBSIZE") == 1, "the deletion of the expired keys")
+
+
+@pytest.mark.release
+def test_a_write_without_keys_lets_the_older_data_of_a_restarted_primary_win(simulate):
+    """Valkey 9.1 also runs that write while the cluster is down, and loses the replica's newer data."""
+    library = "#!lua name=library\nredis.register_function('one', function() return 1 end)"
+    system, primary = primary_after_a_command_without_a_majority(simulate, ("FUNCTION", "LOAD", library))
+    assert system.call(primary, "GET", "b") is None
+    assert system.call(primary, "FCALL", "one", 0) == 1
+    assert any(name.startswith("replaced-") for name in system.shards[0][1].storage.files())
 
 
 def test_an_empty_primary_serves_again_if_the_replica_that_it_copies_restarts_with_older_data(simulate):

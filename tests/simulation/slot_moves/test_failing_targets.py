@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from tests.simulation.operating import KEY, demand, pipeline
+from tests.simulation.operating import KEY, demand, logged_at, pipeline
 from trivet_deploy.internal.selftest.rules import served
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_wire.slots import key_slot
@@ -68,8 +68,8 @@ def test_a_target_that_is_cut_off_with_its_claim_acknowledges_no_write(simulate)
 
 
 @pytest.mark.release
-@pytest.mark.xfail(strict=True, reason="a snapshot lacks the staged keys, so a replica without another file loses them")
-def test_the_keys_survive_if_the_target_dies_after_its_claim_and_its_replica_restarts_from_a_snapshot(simulate):
+def test_a_replica_that_has_missed_the_claim_and_restarts_from_a_snapshot_lacks_the_moved_keys(simulate):
+    """The shard waits for its target. A forced failover loses the keys, as it does in Valkey 9.1."""
     system = simulate(Deployment(shards=2, mode="async", appendfsync=""))
     (source, _), (target, successor) = system.shards
     step = "slot move: the target has reserved an epoch"
@@ -79,7 +79,11 @@ def test_the_keys_survive_if_the_target_dies_after_its_claim_and_its_replica_res
     successor.terminate()
     system.expect(lambda: not successor.is_up, "the shutdown")
     successor.start()
-    assert final_value(system, target) == b"moved"
+    system.world.run(10_000)
+    assert not successor.is_primary
+    assert any(logged_at(each, "To accept the loss") for each in system.sentinels)
+    demand(system, successor, "CLUSTER", "FAILOVER", "TAKEOVER")
+    assert final_value(system, target) is None
 
 
 def test_a_target_that_cannot_set_a_newer_value_aside_does_not_let_migrate_overwrite_it(simulate):
