@@ -101,7 +101,7 @@ MENDS = {
         "proposes_end",
         returning(False),
         "false promise",
-        ("sync", "mode switch", "stop sentinels at sync: the primary proposes a configuration"),
+        ("sync", "mode switch", "stop voters at sync: the primary proposes a configuration"),
     ),
     "readers on a former primary": Mend(
         record,

@@ -22,7 +22,7 @@ from trivet_deploy.internal.selftest.seeds import much_data, wrong_starts
 from trivet_deploy.internal.selftest.seeds.actions import slot_move
 from trivet_deploy.internal.selftest.seeds.plan import RECEIPTS, THEMES, Fault, SeedPlan, plan_of
 from trivet_deploy.internal.selftest.seeds.run import run_plan
-from trivet_deploy.internal.selftest.system import GROUP, HEALED_LIMIT_MS, Deployment, System
+from trivet_deploy.internal.selftest.system import HEALED_LIMIT_MS, Deployment, System
 from trivet_deploy.model.settings import SHIPPED
 from trivet_wire.build import BUILD
 from trivet_wire.host.steps import declared_steps
@@ -33,6 +33,7 @@ KINDS = [
     "one primary, no sentinels, async",
     "cluster, sentinels, sync",
     "cluster, sentinels, async",
+    "cluster, no sentinels, sync",
     "cluster, no sentinels, async",
 ]
 
@@ -125,6 +126,11 @@ def test_two_thirds_of_the_seeds_run_the_default_and_the_others_each_other_polic
     assert set(counts) == set(itertools.product(("sync", "async"), ("always", "everysec", "no"))) | {("async", "")}
 
 
+def test_a_third_of_the_synchronous_seeds_have_nodes_as_voters():
+    shapes = [plan.shape for plan in map(plan_of, range(1000)) if plan.shape.mode == "sync"]
+    assert 0.3 < sum(not shape.sentinels for shape in shapes) / len(shapes) < 0.37
+
+
 def test_seeds_draw_each_shipped_configuration():
     assert {plan_of(seed).shape.shipped for seed in range(2000)} == {None, *SHIPPED}
 
@@ -147,7 +153,7 @@ def test_simulated_servers_run_with_the_settings_of_production():
     with System(0, Deployment(shards=1, shipped="trivet configure")) as system:
         system.form()
         assert dict(system.call(system.nodes[0], "CONFIG", "GET", name) for name in wanted) == wanted
-        assert f"sentinel replace-lost-voters {GROUP} yes" in system.sentinels[0].lines
+        assert all(group.settings.replaces_lost_voters for group in system.sentinels[0].state.groups.values())
         system.operator.password = ""
         assert {system.call(server, "PING").code for server in system.servers} == {"NOAUTH"}
 

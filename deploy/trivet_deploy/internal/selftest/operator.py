@@ -11,7 +11,7 @@ from trivet_deploy.internal.selftest.tools import FAILURES, Tools
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedNode, SimulatedSentinel, SimulatedServer
 from trivet_node.server.failover import promotion
 from trivet_wire.addresses import Address
-from trivet_wire.connection import Argument, ErrorReply
+from trivet_wire.connection import Argument, ErrorReply, encode_argument
 from trivet_wire.promotion import Wait
 from trivet_wire.record.messages import sentinel_id
 
@@ -41,7 +41,7 @@ class Operator:
         for node in (each for each in self.system.nodes if each.address == address.host):
             self.system.note_request(node, request)
             if tuple(request[:3]) == ("CONFIG", "SET", "replication-mode"):
-                node.settings["replication-mode"] = request[3]
+                node.settings["replication-mode"] = encode_argument(request[3]).decode()
 
     def start(self, procedure: Coroutine[Any, Any, None]) -> None:
         name = getattr(procedure, "__name__", "finish").replace("_", " ")

@@ -147,6 +147,15 @@ class System:
     def servers(self) -> list[SimulatedServer]:
         return [*self.nodes, *self.sentinels]
 
+    @property
+    def has_node_voters(self) -> bool:
+        return self.was_sync and not self.sentinels
+
+    @property
+    def voters(self) -> list[SimulatedServer]:
+        """The servers that may vote on shard configurations, or fail over an asynchronous shard as sentinels."""
+        return [*self.nodes] if self.has_node_voters else [*self.sentinels]
+
     def shard_of(self, node: SimulatedNode) -> list[SimulatedNode]:
         return next(shard for shard in self.shards if node in shard)
 

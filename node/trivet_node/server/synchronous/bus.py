@@ -23,10 +23,8 @@ from trivet_node.server.state import Server
 from trivet_node.server.synchronous.machine.electorate import Candidate, Rank, choose
 from trivet_wire.places import HOST_ID, ZONE, place_of
 from trivet_wire.record.messages import VOTERS_MIN, Report, Request, encode, member_nodes, sentinel_id
-from trivet_wire.record.proposer import RESEND_MS
 from trivet_wire.silence import NO_LIMIT_MS
 
-_ABSENT_MS: Final = 3000
 _DOWN_AFTER_MS: Final = 2000
 _DEFAULT_NODE_TIMEOUT_MS: Final = ClusterOptions().node_timeout_ms
 
@@ -56,25 +54,15 @@ def is_older(node: ClusterNode) -> bool:
 
 def ask_voters(server: Server, state: ClusterState, now_ms: int) -> list[int]:
     """Choose the nodes whose reports this node needs, and ask those that have sent none. Return their links."""
-    machine, voting = server.synchronous, server.synchronous.voting
+    absences, voting = server.synchronous.absences, server.synchronous.voting
     reporting = set(voting.links())
     nodes = _needed_nodes(server, state, now_ms)
     missing = [node for node in nodes if -node.link not in reporting]
-    machine.asked_ms = {node.id: machine.asked_ms.get(node.id, (now_ms, now_ms - RESEND_MS)) for node in missing}
+    absences.note_missing([node.id for node in missing], now_ms)
     for node in missing:
-        first_ms, last_ms = machine.asked_ms[node.id]
-        if now_ms - last_ms >= RESEND_MS and versions.understands(node, messages.RECORD):
-            machine.asked_ms[node.id] = first_ms, now_ms
+        if versions.understands(node, messages.RECORD) and absences.may_ask(node.id, now_ms):
             voting.ask(-node.link)
     return [-node.link for node in nodes if node.link]
-
-
-def awaits_reports(server: Server, now_ms: int) -> bool:
-    return len(_absent(server, now_ms)) < len(server.synchronous.asked_ms)
-
-
-def _absent(server: Server, now_ms: int) -> set[str]:
-    return {name for name, (first_ms, _) in server.synchronous.asked_ms.items() if now_ms - first_ms >= _ABSENT_MS}
 
 
 def _needed_nodes(server: Server, state: ClusterState, now_ms: int) -> list[ClusterNode]:
@@ -89,7 +77,7 @@ def _needed_nodes(server: Server, state: ClusterState, now_ms: int) -> list[Clus
     others = [node for node in state.other_nodes() if not is_older(node)]
     needed = {sentinel_id(name) for name in (decided.voters if decided is not None else ())}
     if (myself.is_primary() or not has_members) and (voting.has_node_voters() or not obstacle(server)):
-        absent = _absent(server, now_ms)
+        absent = server.synchronous.absences.absent(now_ms)
         present = [node for node in others if not node.is_failing() and node.id not in absent]
         wanted = choose(myself.shard_id, tuple(_candidate(state, node, needed) for node in (myself, *present)))
         is_first = decided is None and myself.is_primary() and mode == "sync"

@@ -89,7 +89,7 @@ def advance(server: Server) -> None:
         role_waits.end_waits(server)
     has_news = _push_requests(server)
     if may_act:
-        machine.end_step(server.changes.count, is_waiting=has_news or bus.awaits_reports(server, now_ms))
+        machine.end_step(server.changes.count, is_waiting=has_news or machine.absences.awaits_reports(now_ms))
         if (due_ms := machine.due_ms()) is not None:
             server.drivers.cron.tick_by(due_ms)
 

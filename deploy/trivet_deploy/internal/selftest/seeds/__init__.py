@@ -2,6 +2,7 @@
 
     plan.py          from a seed to a shape and a list of faults
     faults.py        what each kind of fault does
+    voters.py        voters that stop, or lose their votes
     actions.py       what operators do meanwhile
     day.py           the slower faults of an operator's ordinary day
     much_data.py     loads, snapshots, transfers and fsyncs that outlast the timeouts

@@ -8,6 +8,7 @@ from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS
 from trivet_deploy.servers.simulated_host.machine import BrokenRule, Machine
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedNode
 from trivet_node.server.synchronous.machine.machine import MODE_ENDED
+from trivet_wire.record.messages import VOTERS_MIN
 
 # After these, a switch of the mode could begin with a primary that lacks data.
 _DAMAGE: Final = frozenset(
@@ -63,7 +64,7 @@ def sentinel_failover(strike: Strike) -> bool:
 
 def sentinel_reset(strike: Strike) -> bool:
     """A sentinel forgets the replicas. Only the configuration of a shard lets it find them without their primary."""
-    if not strike.scene.promise.holds:
+    if not (strike.scene.promise.holds and strike.system.sentinels):
         return False
     strike.system.ask(strike.random.choice(strike.system.sentinels), "SENTINEL", "RESET", "*")
     return True
@@ -71,7 +72,8 @@ def sentinel_reset(strike: Strike) -> bool:
 
 def mode_switch(strike: Strike) -> bool:
     scene, shape = strike.scene, strike.system.shape
-    is_possible = shape.sentinels and shape.appendfsync and not scene.promise.has_lost_sentinel
+    has_voters = strike.system.voters and not scene.promise.has_lost_votes()
+    is_possible = has_voters and shape.appendfsync
     if not is_possible or scene.operator.running or scene.handicaps or not scene.struck.isdisjoint(_DAMAGE):
         return False
     scene.promise.has_switched = True
@@ -172,6 +174,8 @@ def removed_replica(strike: Strike) -> bool:
     node = shard[-1]
     is_spare = len(shard) > 2 and all(each.is_running and each.is_ready for each in shard) and not node.is_primary
     if not is_spare or scene.operator.running or scene.handicaps or system.defect():
+        return False
+    if system.has_node_voters and (len(system.nodes) <= VOTERS_MIN or not scene.promise.allow_loss_of_votes(node)):
         return False
     if system.mode == "sync" and not scene.promise.allow_damage(node):
         return False

@@ -101,7 +101,11 @@ def taken_address(strike: Strike) -> bool:
         # Outside a cluster, the address of the primary is its name.
         others = [each for each in strike.peers if each.is_ready and not each.is_primary]
         node = others.pop() if others else node
-    if not others or strike.scene.operator.running or strike.scene.struck & {"taken address", "lost sentinel file"}:
+    if (
+        not others
+        or strike.scene.operator.running
+        or strike.scene.struck & {"taken address", "lost votes", "new voters"}
+    ):
         return False
     other = strike.random.choice(others)
     node.exchange_addresses(other)

@@ -63,18 +63,6 @@ def slow_work(strike: Strike) -> bool:
     return True
 
 
-def stop_sentinels(strike: Strike) -> bool:
-    random, sentinels = strike.random, strike.system.sentinels
-    for each in random.sample(sentinels, random.randint(min(2, len(sentinels)), len(sentinels))):
-        if random.random() < 0.6:
-            each.pause()
-            strike.lasts("is paused", each.resume, each)
-        else:
-            each.kill()
-            strike.lasts("is killed", each.start, each)
-    return len(sentinels) != 0
-
-
 # The network.
 
 
@@ -139,8 +127,12 @@ def refuse_connections(strike: Strike) -> bool:
     random, system, node = strike.random, strike.system, strike.node
     if system.mode != "sync":
         return False
-    some = random.sample(system.sentinels, random.randint(1, len(system.sentinels)))
-    choices: list[list[Machine]] = [[*some], [*system.sentinels], system.others(node)]
+    voters = [each for each in system.voters if each is not node]
+    choices: list[list[Machine]] = [
+        [*random.sample(voters, random.randint(1, len(voters)))],
+        [*voters],
+        system.others(node),
+    ]
     far = random.choice(choices)
     addresses = [each.address for each in far]
     for each in node.interface.connections():
@@ -182,7 +174,7 @@ def shard_power_failure(strike: Strike) -> bool:
 
 def lost_files(strike: Strike) -> bool:
     scene, node = strike.scene, strike.node
-    if "shard power failure" in scene.struck or not scene.promise.allow_damage(node):
+    if not scene.promise.holds or not scene.promise.allow_loss_of_files(node, scene.struck):
         return False
     what = strike.random.choice(("disk", "disk", "data", "newer data", "state file"))
     node.kill()
@@ -210,21 +202,6 @@ def wipe(strike: Strike, node: SimulatedNode) -> None:
 def take_back(strike: Strike) -> None:
     if strike.system.shape.shards:
         strike.scene.operator.start(strike.scene.operator.form())
-
-
-def lost_sentinel_file(strike: Strike) -> bool:
-    scene = strike.scene
-    if scene.promise.has_lost_sentinel or not strike.system.sentinels or scene.promise.has_switched:
-        return False
-    if "taken address" in scene.struck:
-        return False
-    scene.promise.has_lost_sentinel = True
-    sentinel = strike.random.choice(strike.system.sentinels)
-    sentinel.kill()
-    sentinel.storage.wipe()
-    if strike.random.random() < 0.5:
-        scene.operator.start(scene.operator.replace_voter(sentinel, sentinel.state.my_id))
-    return strike.lasts("is killed, and loses its disk", sentinel.start, sentinel)
 
 
 def bad_disk(strike: Strike) -> bool:

@@ -127,7 +127,7 @@ class HealthyRoles:
     def _judge(self, actor: SimulatedNode, victim: SimulatedNode, text: str) -> None:
         self._note_faults()
         system = self._system
-        voters: Iterable[SimulatedServer] = system.sentinels or self._leaders
+        voters: Iterable[SimulatedServer] = system.voters or self._leaders
         if self._disturbed.isdisjoint(each.name for each in (actor, victim, *voters)):
             self._world.fail(BrokenRule(f"{text}, although both are healthy, as are their links and the voters"))
         self._disturb(each.name for each in system.shard_of(victim))

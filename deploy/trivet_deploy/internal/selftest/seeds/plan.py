@@ -9,6 +9,9 @@ faults around them. It lasts until the servers that it has stopped are back.
 Two in three plans run the default: synchronous replication with `appendfsync always`. Each of their writes waits for
 disks, so most of them have disks that take their time. The other plans draw another mode or another fsync policy.
 
+In a third of the plans with synchronous replication, nodes are the voters, and some come and go. In many, the nodes
+name no mode.
+
 Two in three plans with synchronous replication also get sessions, and further faults at the steps of their receipts.
 Most plans that stay in that mode get clocks that stop, jump or drift without a bound. Some set leases instead.
 In some plans, work takes time during the faults, or the nodes have much data. Some end with heavy work for the healed
@@ -25,7 +28,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.internal.selftest.load.driver import choose_workloads
-from trivet_deploy.internal.selftest.seeds import actions, day, faults, much_data, stored_files, wrong_starts
+from trivet_deploy.internal.selftest.seeds import actions, day, faults, much_data, stored_files, voters, wrong_starts
 from trivet_deploy.internal.selftest.seeds.heavy_work import WORKS
 from trivet_deploy.internal.selftest.seeds.idle_shard import ABSENCES
 from trivet_deploy.internal.selftest.seeds.strike import Strike
@@ -37,6 +40,7 @@ FAULTS_MS: Final = 5000
 _MUCH_DATA_CHANCE: Final = 0.08
 _DEFAULT_CHANCE: Final = 2 / 3
 _LEASE_CHANCE: Final = 0.15
+_NODE_VOTERS_CHANCE: Final = 1 / 3
 
 Effect = Callable[[Strike], bool]
 
@@ -45,7 +49,7 @@ _WEIGHTS: Final[dict[Effect, tuple[int, int]]] = {
     faults.kill: (5, 5),
     faults.terminate: (1, 0),
     faults.pause: (4, 4),
-    faults.stop_sentinels: (2, 2),
+    voters.stop_voters: (2, 2),
     faults.isolate: (3, 6),
     faults.partition: (6, 4),
     faults.abandon: (3, 8),
@@ -55,7 +59,8 @@ _WEIGHTS: Final[dict[Effect, tuple[int, int]]] = {
     faults.power_failure: (4, 2),
     faults.shard_power_failure: (1, 0),
     faults.lost_files: (3, 0),
-    faults.lost_sentinel_file: (1, 0),
+    voters.lost_votes: (1, 0),
+    voters.new_voters: (1, 1),
     stored_files.zeros_at_the_end: (2, 1),
     stored_files.flipped_bit: (2, 0),
     stored_files.cut_end: (2, 0),
@@ -94,6 +99,7 @@ _VOTING: Final = Deployment(shards=3, sentinels=0, mode="async")
 _SYNC: Final = (*[_ONE_SYNC] * 6, Deployment(shards=1), _SHARDS_SYNC, _SHARDS_SYNC, Deployment(shards=3))
 _MOVING: Final = (*[_SHARDS_SYNC] * 4, Deployment(shards=3), _SHARDS_ASYNC, _VOTING, _VOTING)
 _ALL: Final = (_ONE_SYNC, _ONE_SYNC, _ONE_ASYNC, _SHARDS_SYNC, _SHARDS_ASYNC, _VOTING)
+_COME_AND_GO: Final = (actions.new_replica, actions.removed_replica, voters.lost_votes, day.empty_replica)
 _FAILURES: Final = (faults.kill, faults.isolate, faults.pause)
 
 
@@ -258,9 +264,24 @@ def plan_of(seed: int) -> SeedPlan:
         plan = draw(seed, random)
     if is_default:
         plan = attrs.evolve(plan, shape=attrs.evolve(plan.shape, mode="sync", appendfsync="always", settings={}))
-    for add in (_add_fsyncs, _add_sessions, _add_work, _add_absence, _add_clocks, _add_configuration):
+    for add in (_add_voters, _add_fsyncs, _add_sessions, _add_work, _add_absence, _add_clocks, _add_configuration):
         plan = add(plan, random)
     return attrs.evolve(plan, faults=tuple(sorted(plan.faults, key=lambda fault: (fault.step, fault.time_ms))))
+
+
+def _add_voters(plan: SeedPlan, random: Random) -> SeedPlan:
+    shape = plan.shape
+    if shape.mode != "sync":
+        return plan
+    has_node_voters = random.random() < _NODE_VOTERS_CHANCE
+    shape = attrs.evolve(shape, names_mode=not shape.replicas or random.random() < (0.3 if has_node_voters else 0.7))
+    if not has_node_voters:
+        return attrs.evolve(plan, shape=shape)
+    shards = shape.shards if shape.shards > 1 else random.choice((1, 1, 2, 3))
+    shape = attrs.evolve(shape, shards=shards, sentinels=0, replicas=max(shape.replicas, 2 if shards == 1 else 1))
+    changes = random.choices(_COME_AND_GO, k=random.choice((0, 1, 2, 3)))
+    chosen = [Fault(effect, random.getrandbits(32), random.randrange(plan.duration_ms)) for effect in changes]
+    return attrs.evolve(plan, shape=shape, workloads=choose_workloads(random, shape), faults=(*plan.faults, *chosen))
 
 
 def _add_configuration(plan: SeedPlan, random: Random) -> SeedPlan:

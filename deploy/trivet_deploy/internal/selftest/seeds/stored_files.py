@@ -7,11 +7,13 @@ from typing import Final
 import attrs
 
 from trivet_deploy.internal.selftest.seeds import day, faults, much_data
-from trivet_deploy.internal.selftest.seeds.strike import Strike
+from trivet_deploy.internal.selftest.seeds.strike import Strike, votes_of
+from trivet_deploy.internal.selftest.seeds.voters import VOTES_FILE
 from trivet_deploy.servers.simulated_host.servers import SENTINEL_FILE, SimulatedNode
 from trivet_node.persistence.aof_manifest import decode_manifest
+from trivet_node.server.synchronous.machine.voter import SavedVotes
 from trivet_wire.json_messages import convert, load_checked
-from trivet_wire.record.messages import Watermark
+from trivet_wire.record.messages import Record, Vote, Watermark, sentinel_id
 
 _DIRECTORY: Final = "appendonlydir"
 _ADVICE_READ_MS: Final = 4
@@ -93,10 +95,7 @@ def rolled_back_disk(strike: Strike) -> bool:
     roll_back, offset = node.storage.snapshot(), node.server.replication.history.offset
 
     def restore() -> None:
-        # Nobody can notice a rollback that loses only the writes which the voters have not saved yet.
-        files = [each.storage.files().get(f"{SENTINEL_FILE}.watermarks", b"{}") for each in strike.system.sentinels]
-        marks = [convert(load_checked(each), dict[str, Watermark]).get(record.id) for each in files]
-        is_known = all(mark is not None and mark.offset > offset for mark in marks)
+        is_known = _has_no_news_alone(strike) and all(each > offset for each in _saved_offsets(strike, record))
         if not is_known or scene.operator.running or not _stop_for_damage(strike):
             return
         node.lose_power()
@@ -109,6 +108,35 @@ def rolled_back_disk(strike: Strike) -> bool:
 
     strike.tell("has a snapshot of its disk taken", node)
     strike.later(strike.random.randint(700, 2000), restore)
+    return True
+
+
+def _saved_offsets(strike: Strike, record: Record) -> list[int]:
+    """Nobody can notice a rollback that loses only the writes which the voters have not saved yet."""
+    system, marks = strike.system, []
+    for sentinel in system.sentinels:
+        text = sentinel.storage.files().get(f"{SENTINEL_FILE}.watermarks", b"{}")
+        marks.append(convert(load_checked(text), dict[str, Watermark]).get(record.id))
+    latest = strike.node.server.synchronous.voting.decided() or record
+    for name in latest.voters if system.has_node_voters else ():
+        voter = system.node_with_id(sentinel_id(name))
+        saved = None if voter is None else voter.storage.files().get(VOTES_FILE)
+        watermarks = {} if saved is None else convert(load_checked(saved), SavedVotes).watermarks
+        marks.append(watermarks.get(strike.node.state.myself.shard_id))
+    return [-1 if mark is None else mark.offset for mark in marks]
+
+
+def _has_no_news_alone(strike: Strike) -> bool:
+    """A rollback also takes back a node's votes. That is beyond the promise while another voter has not saved them."""
+    system = strike.system
+    if not system.has_node_voters:
+        return True
+    for shard_id, vote in votes_of(strike.node).items():
+        voters = [system.node_with_id(sentinel_id(name)) for name in (vote.decided.voters if vote.decided else ())]
+        files = [None if each is None else each.storage.files().get(VOTES_FILE) for each in voters]
+        saved = [each and convert(load_checked(each), SavedVotes).votes.get(shard_id) for each in files]
+        if vote != Vote(vote.decided) or any(each != vote for each in saved):
+            return False
     return True
 
 

@@ -1,6 +1,7 @@
 """What one fault works with.
 
-Faults have a limit: the data of one member of each shard, and the files of most sentinels, must survive.
+Faults have a limit: the data of one member of each shard, and the votes of most voters, must survive.
+The voters may all be lost if all members survive.
 """
 
 from collections.abc import Callable, Set
@@ -16,7 +17,8 @@ from trivet_deploy.internal.selftest.system import System
 from trivet_deploy.servers.simulated_host.machine import Machine
 from trivet_deploy.servers.simulated_host.scheduler import Timer
 from trivet_deploy.servers.simulated_host.servers import SimulatedNode, SimulatedSentinel, SimulatedServer
-from trivet_wire.record.messages import Record, version_of
+from trivet_wire.record.messages import Record, Vote, members_of, version_of
+from trivet_wire.record.proposer import is_majority
 
 # The kinds of faults that take the data of its shard from a node.
 LOST_FILES: Final = ("lost files", "empty disk", "empty replica", "other shard")
@@ -44,10 +46,13 @@ class Promise:
         # The data IDs whose files may lack acknowledged writes.
         self._damaged: set[str] = set()
         self._removed: set[str] = set()
+        # The names of the nodes that have voted and will do so no more, and whether all voters were lost.
+        self._lost_voters: set[str] = set()
+        self._needs_all_members = False
 
     def allow_damage(self, node: SimulatedNode, *, also_only_copy: bool = False) -> bool:
         """Note that a node's files lose writes, unless a configuration that is or may become valid depends on them."""
-        if not (self.holds and node.is_running and node.is_ready):
+        if not (self.holds and node.is_running and node.is_ready) or self._needs_all_members:
             return False
         own = _data_id(node)
         for members in self._possible_members(node):
@@ -59,9 +64,37 @@ class Promise:
     def allow_loss_of_files(self, node: SimulatedNode, struck: Set[str]) -> bool:
         """Do the same in any mode, for all of a node's data. `struck` are the kinds of faults so far."""
         if self.system.was_sync:
-            return "shard power failure" not in struck and self.allow_damage(node)
+            # Such a node cannot know that it has had data. It serves until a sentinel tells it (docs/durability.md).
+            starts_as_primary = not self.system.shape.shards and (node.is_primary or node is self.system.nodes[0])
+            if "shard power failure" in struck or (starts_as_primary and not self.system.shape.names_mode):
+                return False
+            return self.allow_loss_of_votes(node) and self.allow_damage(node)
         others = [each for each in self.system.shard_of(node) if each is not node]
         return node.is_ready and any(map(self._conditions.has_copy, others))
+
+    def allow_loss_of_votes(self, node: SimulatedNode) -> bool:
+        """Note that a node's votes are gone, unless a shard would then lack a majority."""
+        if not self.system.has_node_voters:
+            return True
+        if not node.is_ready or not self._keeps_majorities(node):
+            return False
+        self._lost_voters.add(_voter_name(node))
+        return True
+
+    def allow_loss_of_voters(self) -> bool:
+        """Note that all voters are gone, unless a member may be gone too."""
+        self._needs_all_members = not (self._damaged or self._removed)
+        return self._needs_all_members
+
+    def has_lost_votes(self) -> bool:
+        return self.has_lost_sentinel or bool(self._lost_voters)
+
+    def _keeps_majorities(self, node: SimulatedNode) -> bool:
+        """Return whether each configuration that is or may become valid has a majority without this node."""
+        others = [each for each in self.system.nodes if each is not node and each not in self.gone and each.has_run]
+        left = {_voter_name(each) for each in others} - self._lost_voters
+        records = [record for shard in self.system.shards for record in self._possible_records(shard[0])]
+        return all(is_majority(record, left) for record in records)
 
     def note_removal(self, node: SimulatedNode) -> None:
         self._removed.add(_data_id(node))
@@ -83,6 +116,8 @@ class Promise:
             return False
         others = [node for node in system.shard_of(machine) if node is not machine and node not in self.gone]
         if system.mode == "sync":
+            if self._needs_all_members or (system.has_node_voters and not self._keeps_majorities(machine)):
+                return False
             left = {_data_id(node) for node in others if node.is_ready} - self._damaged
             return all(members & left for members in self._possible_members(machine))
         # A replica that is about to restart will have only the data of its files, which may be old.
@@ -103,19 +138,31 @@ class Promise:
         return system.shape.has_files and bool(others) and are_outdated and self.gone.isdisjoint(system.nodes)
 
     def _possible_members(self, node: SimulatedNode) -> list[set[str]]:
-        """Return the data IDs in the latest decided configuration of a shard, and in each that may follow it."""
-        proposers = [each.server.synchronous.voting.proposer for each in self.system.shard_of(node) if each.has_run]
+        return [{member.data_id for member in members_of(record)} for record in self._possible_records(node)]
+
+    def _possible_records(self, node: SimulatedNode) -> list[Record | None]:
+        """Return the latest decided configuration of a node's shard, and each that may follow it."""
+        system = self.system
+        proposers = [each.server.synchronous.voting.proposer for each in system.shard_of(node) if each.has_run]
         pairs: list[tuple[Record | None, Record | None]] = [(each.record, each.proposal) for each in proposers]
         ids = {decided.id for decided, _ in pairs if decided}
-        votes = [vote for each in self.system.sentinels for vote in each.state.votes.values()]
+        votes = [vote for each in system.sentinels for vote in each.state.votes.values()]
+        votes += [vote for each in system.nodes if each.has_run for vote in votes_of(each).values()]
         pairs += [(vote.decided, vote.accepted) for vote in votes if vote.decided and vote.decided.id in ids]
         latest = max((decided for decided, _ in pairs), key=version_of)
-        records = [latest, *(proposed for _, proposed in pairs if version_of(proposed) > version_of(latest))]
-        return [{member.data_id for member in record.members} if record else set() for record in records]
+        return [latest, *(proposed for _, proposed in pairs if version_of(proposed) > version_of(latest))]
 
 
 def _data_id(node: SimulatedNode) -> str:
     return node.server.synchronous.in_sync.myself.data_id
+
+
+def _voter_name(node: SimulatedNode) -> str:
+    return node.server.synchronous.voter.name(node.state.myself.id)
+
+
+def votes_of(node: SimulatedNode) -> dict[str, Vote]:
+    return node.server.synchronous.voter.state.votes
 
 
 @attrs.define

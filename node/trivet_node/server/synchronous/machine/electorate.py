@@ -14,8 +14,10 @@ from typing import Final, NamedTuple
 
 from trivet_wire.places import Place, crowding
 from trivet_wire.record.messages import VOTERS_MIN
+from trivet_wire.record.proposer import RESEND_MS
 
 _VOTERS_MAX: Final = 5
+_ABSENT_MS: Final = 3000
 
 
 class Rank(IntEnum):
@@ -32,6 +34,31 @@ class Candidate(NamedTuple):
     place: Place
     rank: Rank
     is_voter: bool
+
+
+class Absences:
+    """The nodes whose reports are missing, by their IDs. One that stays silent is absent, and so no candidate."""
+
+    def __init__(self) -> None:
+        self._missing_since_ms: dict[str, int] = {}
+        self._asked_ms: dict[str, int] = {}
+
+    def note_missing(self, node_ids: list[str], now_ms: int) -> None:
+        self._missing_since_ms = {each: self._missing_since_ms.get(each, now_ms) for each in node_ids}
+        self._asked_ms = {each: at_ms for each, at_ms in self._asked_ms.items() if each in self._missing_since_ms}
+
+    def may_ask(self, node_id: str, now_ms: int) -> bool:
+        """Return whether the next request to a missing node is due. The caller then sends it."""
+        if node_id in self._asked_ms and now_ms - self._asked_ms[node_id] < RESEND_MS:
+            return False
+        self._asked_ms[node_id] = now_ms
+        return True
+
+    def absent(self, now_ms: int) -> set[str]:
+        return {each for each, since_ms in self._missing_since_ms.items() if now_ms - since_ms >= _ABSENT_MS}
+
+    def awaits_reports(self, now_ms: int) -> bool:
+        return len(self.absent(now_ms)) < len(self._missing_since_ms)
 
 
 @lru_cache(maxsize=16)

@@ -39,6 +39,7 @@ from trivet_node.server.synchronous.machine.effects import (
     Suspend,
     TakeRole,
 )
+from trivet_node.server.synchronous.machine.electorate import Absences
 from trivet_node.server.synchronous.machine.handshake import HandshakeMessage
 from trivet_node.server.synchronous.machine.identity import Change, SavedState, Start, judge, new_member
 from trivet_node.server.synchronous.machine.in_sync_set import (
@@ -91,8 +92,7 @@ class SyncMachine:
         self.voter = Voter(run_id[16:24])
         # On a member whose voters are nodes, while it hears nothing from its primary.
         self.suspicion: Suspicion | None = None
-        # By the IDs of the nodes whose reports are missing: when this node has first and last asked for them.
-        self.asked_ms: dict[str, tuple[int, int]] = {}
+        self.absences = Absences()
         # The content of the state file; None if there is none.
         self.saved_state: SavedState | None = None
         self.save_error = ""
