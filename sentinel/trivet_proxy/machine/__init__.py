@@ -9,6 +9,7 @@ handshake.py     the steps of a new link, and the replies to them
 breaks.py        what a broken link does to the requests in flight
 outdated.py      the requests that get an error after a break, such as WAIT
 notifications.py tells a client that its reply is late
+snapshots.py     passes a snapshot of the primary on, for a backup
 draining.py      how a tunnel ends when the proxy shuts down
 proxy.py         what all tunnels share: the primary's address, limits and counters
 primary.py       which primary the reports of the sentinels name

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from trivet_proxy.machine.commands import REFUSED
+from trivet_proxy.machine.commands import REFUSED, SNAPSHOT
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.machine.requests import Batch
 from trivet_wire import errors
@@ -49,7 +49,7 @@ def failed_over(number: int) -> bytes:
 
 def refusal(batch: Batch) -> bytes:
     """Return the error for a request that the proxy never forwards, or not inside a transaction."""
-    if batch.kind == REFUSED:
+    if batch.kind in (REFUSED, SNAPSHOT):
         return error(b"ERR unknown command '%b', the proxy does not forward it" % batch.arguments[0])
     return error(b"ERR Command not allowed inside a transaction")
 

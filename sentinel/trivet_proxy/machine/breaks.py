@@ -23,6 +23,10 @@ NO_BOOKMARKS: Final = "the primary is Redis or Valkey"
 def break_link(tunnel: TunnelState) -> None:
     """Give the link up, and decide what can be decided without a new one."""
     link = tunnel.link
+    if link.has_snapshot:
+        # The primary closes the link after the snapshot. The client can tell whether it has got all of it.
+        tunnel.close()
+        return
     if link.status == UP:
         tunnel.proxy.scripts.generation += 1
         if tunnel.hold.failures == 0:
@@ -61,6 +65,8 @@ def _obstacle(tunnel: TunnelState) -> str | None:
     """Return what would differ on a new link, in a way that the client could not notice."""
     if tunnel.state.is_monitor:
         return "MONITOR"
+    if tunnel.link.is_for_snapshot:
+        return "its request for a snapshot"
     if tunnel.state.redirects_tracking():
         return "CLIENT TRACKING with REDIRECT"
     wait = tunnel.link.in_flight[0].wait if tunnel.link.in_flight else None

@@ -22,32 +22,33 @@ ADMIN: Final = 9
 LOGIN: Final = 10
 SUBSCRIPTION: Final = 11
 MONITOR: Final = 12
+SNAPSHOT: Final = 13
 # The proxy answers these itself.
-REPLY_MODE: Final = 13
-NOTIFICATIONS: Final = 14
-PROXY: Final = 15
-REFUSED: Final = 16
-RESET: Final = 17
-QUIT: Final = 18
-HTTP: Final = 19
-MALFORMED: Final = 20
+REPLY_MODE: Final = 14
+NOTIFICATIONS: Final = 15
+PROXY: Final = 16
+REFUSED: Final = 17
+RESET: Final = 18
+QUIT: Final = 19
+HTTP: Final = 20
+MALFORMED: Final = 21
 # The proxy's own requests. Their replies never reach the client.
-OWN_PROBE: Final = 21
-OWN_BOOKMARKS: Final = 22
-OWN_RESTORE: Final = 23
-OWN_GET_EVENTS: Final = 24
-OWN_SET_EVENTS: Final = 25
-OWN_MESSAGES_SINCE: Final = 26
-OWN_OPEN: Final = 27
-OWN_RESUME: Final = 28
-OWN_CLOSE: Final = 29
-OWN_ROLE: Final = 30
-OWN_SCRIPTS: Final = 31
-OWN_WATCH: Final = 32
-OWN_WATCH_SINCE: Final = 33
-OWN_MULTI: Final = 34
-OWN_REPLAY: Final = 35
-OWN_PING: Final = 36
+OWN_PROBE: Final = 22
+OWN_BOOKMARKS: Final = 23
+OWN_RESTORE: Final = 24
+OWN_GET_EVENTS: Final = 25
+OWN_SET_EVENTS: Final = 26
+OWN_MESSAGES_SINCE: Final = 27
+OWN_OPEN: Final = 28
+OWN_RESUME: Final = 29
+OWN_CLOSE: Final = 30
+OWN_ROLE: Final = 31
+OWN_SCRIPTS: Final = 32
+OWN_WATCH: Final = 33
+OWN_WATCH_SINCE: Final = 34
+OWN_MULTI: Final = 35
+OWN_REPLAY: Final = 36
+OWN_PING: Final = 37
 
 
 def _names(text: str) -> list[bytes]:
@@ -90,6 +91,14 @@ _KINDS: Final = _kinds(
         (HTTP, "post host:"),
     ]
 )
+_ONLY_SNAPSHOT: Final = b"replconf rdb-only 1"
+# Of replication, only these requests and REPLCONF version pass: see snapshots.py.
+_FOR_SNAPSHOTS: Final[dict[bytes, int]] = {
+    _ONLY_SNAPSHOT: SETTING,
+    b"replconf capa eof": SETTING,
+    b"sync": SNAPSHOT,
+    b"psync ? -1": SNAPSHOT,
+}
 _CONTAINERS: Final = frozenset([name.partition(b"|")[0] for name in _KINDS if b"|" in name])
 
 # Without receipts, only these plain commands are repeated. A command that is not known here counts as a write.
@@ -97,9 +106,10 @@ READS: Final[frozenset[bytes]] = frozenset(
     _names("command echo info lastsave ping pubsub role time") + [name.encode() for name in command_facts.READS]
 )
 # The reads that may precede a client's session. Only for a session does a node replicate a script, or announce that the
-# reply to a blocked request is late. PING is missing so that it shows whether the primary serves.
+# reply to a blocked request is late. PING is missing so that it shows whether the primary serves. INFO is included,
+# so that a tool can ask a primary why it does not serve.
 FIRST_READS: Final[frozenset[bytes]] = frozenset(
-    [name.encode() for name in command_facts.READS if name not in ("eval_ro", "evalsha_ro", "xread")]
+    [name.encode() for name in ("info", *command_facts.READS) if name not in ("eval_ro", "evalsha_ro", "xread")]
 )
 EVALS: Final = frozenset(_names("eval eval_ro"))
 
@@ -133,4 +143,15 @@ def kind_of(arguments: list[bytes]) -> int:
         return _KINDS.get(name + b"|" + arguments[1].lower(), kind)
     if name == b"hello" and b"auth" in [word.lower() for word in arguments[2:]]:
         return LOGIN
+    if kind == REFUSED:
+        return _FOR_SNAPSHOTS.get(b" ".join(arguments).lower(), SETTING if _names_version(arguments) else REFUSED)
     return kind
+
+
+def is_only_snapshot(arguments: list[bytes]) -> bool:
+    """Return whether a request tells the primary to send no stream of writes after its snapshot."""
+    return len(arguments) == 3 and [word.lower() for word in arguments] == _ONLY_SNAPSHOT.split()
+
+
+def _names_version(arguments: list[bytes]) -> bool:
+    return len(arguments) == 3 and arguments[0].lower() == b"replconf" and arguments[1].lower() == b"version"

@@ -129,6 +129,8 @@ def _apply(tunnel: TunnelState, batch: Batch, reply: bytes) -> None:
     outdated.note_id(tunnel, batch.arguments, reply)
     if batch.kind == commands.CACHING:
         tunnel.state.caching = batch
+    elif commands.is_only_snapshot(batch.arguments):
+        tunnel.link.is_for_snapshot = True
     elif batch.kind == commands.LOGIN:
         tunnel.end_session()
         # The setting for events and the scripts belong to a user.

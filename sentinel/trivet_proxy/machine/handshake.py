@@ -92,11 +92,13 @@ def ends_session(tunnel: TunnelState, kind: i64) -> bool:
     """Return whether the session must be closed before a request of this kind.
 
     A session belongs to one user, so a login ends it. After MONITOR, or SUBSCRIBE in RESP2, the primary would refuse to
-    resume it. Inside a transaction, the proxy refuses all these requests.
+    resume it, and a snapshot is no reply with a receipt. Inside a transaction, the proxy refuses all these requests.
     """
     if tunnel.transaction.is_open:
         return False
-    return kind in (commands.LOGIN, commands.MONITOR) or (kind == commands.SUBSCRIPTION and not tunnel.state.is_resp3)
+    if kind == commands.SUBSCRIPTION:
+        return not tunnel.state.is_resp3
+    return kind in (commands.LOGIN, commands.MONITOR, commands.SNAPSHOT)
 
 
 def awaits_answer(tunnel: TunnelState) -> bool:

@@ -49,6 +49,10 @@ class Link:
         # False while the client is too slow for more replies. Late replies then say nothing about the primary.
         self.is_read: bool = True
 
+        # The primary has accepted REPLCONF rdb-only 1, and it has begun to send the snapshot.
+        self.is_for_snapshot: bool = False
+        self.has_snapshot: bool = False
+
         self.scanner: ReplyScanner = ReplyScanner()
         # The confirmations so far of a request such as SUBSCRIBE. The client gets all or none.
         self.confirmations: list[bytes] = []

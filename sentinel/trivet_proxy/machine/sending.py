@@ -2,7 +2,7 @@
 
 from mypy_extensions import i64
 
-from trivet_proxy.machine import answers, commands, draining, handshake, notifications, outdated
+from trivet_proxy.machine import answers, commands, draining, handshake, notifications, outdated, snapshots
 from trivet_proxy.machine.client_state import ClientState
 from trivet_proxy.machine.commands import PLAIN
 from trivet_proxy.machine.link import ATTACHED
@@ -66,6 +66,8 @@ def _continued(tunnel: TunnelState, batch: Batch, wait: Wait) -> bytes:
 
 def _is_local(tunnel: TunnelState, kind: i64) -> bool:
     """Return whether the proxy answers a request without the primary."""
+    if kind == commands.SNAPSHOT:
+        return not tunnel.transaction.is_open and not snapshots.may_ask(tunnel)
     return kind >= commands.RESET or (kind >= commands.REPLY_MODE and not tunnel.transaction.is_open)
 
 
@@ -117,7 +119,7 @@ def _answer(tunnel: TunnelState, batch: Batch) -> None:
         tunnel.reply(batch, notifications.switch(tunnel, batch.arguments))
     elif kind == commands.PROXY:
         tunnel.reply(batch, answers.proxy_command(tunnel.proxy, batch.arguments, tunnel.state.is_resp3))
-    elif kind == commands.REFUSED:
+    elif kind in (commands.REFUSED, commands.SNAPSHOT):
         tunnel.reply(batch, answers.refusal(batch))
     elif kind == commands.RESET:
         _reset(tunnel, batch)

@@ -9,7 +9,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from trivet_proxy.machine import answers, draining, handshake, notifications
+from trivet_proxy.machine import answers, draining, handshake, notifications, snapshots
 from trivet_proxy.machine.bookmarks import OF_MESSAGES, text_in
 from trivet_proxy.machine.breaks import break_link, is_failed_disk
 from trivet_proxy.machine.delivery import deliver, deliver_frame
@@ -47,7 +47,7 @@ class Tunnel(TunnelState):
 
     def from_client(self, data: bytes) -> None:
         self._heard_at_ms = self.proxy.heard_at_ms = self.proxy.now_ms
-        if self.is_closed or self.refusal or self.draining >= FINISHING:
+        if self.is_closed or self.refusal or self.draining >= FINISHING or self.link.has_snapshot:
             return
         self.kept_bytes += self.splitter.split(data, self.unsent, self.proxy.now_ms)
         self.watch_lateness()
@@ -83,6 +83,8 @@ class Tunnel(TunnelState):
         scanner = self.link.scanner
         self.proxy.is_primary_silent = False
         self.ending_since_ms = self.proxy.now_ms
+        if self.link.is_for_snapshot and snapshots.pass_on(self, data):
+            return
         try:
             frames = scanner.whole(data)
             _receive(self, frames, scanner.count, scanner.has_push_or_error)
@@ -165,6 +167,10 @@ class Tunnel(TunnelState):
         return sum(self.proxy.held_unauthenticated.values())
 
     def _advance(self) -> None:
+        if self.link.has_snapshot:
+            if self.has_left:
+                self.close()
+            return
         if self.has_left and not self.refusal and self.hold.duration_ms() >= QUICK_LINK_MS:
             self.refuse(answers.CLIENT_LEFT)
         if self.refusal:
