@@ -71,6 +71,11 @@ def sync_problem(info: Mapping[str, str]) -> str:
     return _no_member(info) if info.get("replication_mode") == SYNC else ""
 
 
+def is_waiting(info: Mapping[str, str]) -> bool:
+    """Return whether a synchronous node waits for members or sentinels. As a primary, it then serves no keys."""
+    return info.get("sync_state") in ("waiting", "promoting")
+
+
 def is_no_member(info: Mapping[str, str]) -> bool:
     """Return whether a node is in a synchronous shard, but not among its members."""
     return info.get("sync_is_member") == "0"

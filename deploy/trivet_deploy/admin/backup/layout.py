@@ -17,10 +17,10 @@ from trivet_client import Options
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError, errors_of, is_temporary
 from trivet_deploy.admin.cluster.transfers import Advances, Transfer, transfer_in
 from trivet_deploy.admin.queries.connection import ConnectionPool, ServerConnection
-from trivet_deploy.admin.queries.sampling import ask_info, ask_node
+from trivet_deploy.admin.queries.sampling import ask_info, ask_node, ask_if_proxy
 from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView
-from trivet_deploy.model.info import is_no_member, key_counts, member_addresses, unix_ms
+from trivet_deploy.model.info import is_no_member, is_waiting, key_counts, member_addresses, unix_ms
 from trivet_deploy.model.sample import NodeSample
 from trivet_node.cluster.slots import range_of_slots
 from trivet_node.persistence.rdb_reader import Record
@@ -36,6 +36,8 @@ _REPLY_TIMEOUT_S: Final = 10.0
 # The first contact is not repeated. Later logins keep the client's short limit, so that a retry soon sees a failover.
 _FIRST_LOGIN_TIMEOUT_S: Final = 8.0
 _RETRY_DELAY_S: Final = 0.5
+# A failover or a restart ends a primary's wait within this time. A longer wait needs an operator.
+_WAIT_PATIENCE_S: Final = 5.0
 
 T = TypeVar("T")
 
@@ -60,6 +62,10 @@ class _Loading(TemporaryError):
         super().__init__(f"{address} is loading")
         self.address = address
         self.transfer = transfer
+
+
+class _WaitingMember(TemporaryError):
+    """A primary serves no keys, but has all acknowledged writes unless the sentinels have replaced it."""
 
 
 async def open_for_transfer(address: Address, options: Options) -> Connection:
@@ -95,6 +101,7 @@ class Servers:
         # The addresses to ask for the layout. A node that fails goes to the end.
         self._entries = [entry]
         self._connections = ConnectionPool(self.options, _REPLY_TIMEOUT_S)
+        self._takes_waiting = False
 
     async def aclose(self) -> None:
         await self._connections.close()
@@ -138,17 +145,26 @@ class Servers:
             raise TemporaryError("slots have moved, or a primary has been replaced")
         return present
 
-    async def retry(self, attempt: Callable[[list[Primary]], Awaitable[T]], timeout_s: float, reporter: Reporter) -> T:
+    async def retry(
+        self,
+        attempt: Callable[[list[Primary]], Awaitable[T]],
+        timeout_s: float,
+        reporter: Reporter,
+        *,
+        only_reads: bool = False,
+    ) -> T:
         """Call `attempt` with the layout until it succeeds. None starts later than `timeout_s` after the first failure.
 
         A primary that loads its files gets any time, while it advances.
         If the entry does not answer at first, its address is probably wrong. That fails without a retry, and so does a
         shard that no failover can bring back.
+        With `only_reads`, the layout can have members that have kept waiting for their sentinels for some seconds.
         """
+        await self._avoid_ping_at_proxy()
         patient = attrs.evolve(self.options, connect_timeout_s=_FIRST_LOGIN_TIMEOUT_S)
         async with ConnectionPool(patient, _REPLY_TIMEOUT_S) as pool:
             await self._sample(pool.get(self._entries[0]), ask_info)
-        deadline_s = math.inf
+        deadline_s = patience_ends_s = math.inf
         advances = Advances()
         reason = ""
         while True:
@@ -167,12 +183,26 @@ class Servers:
                     if advances.note(str(error.address), error.transfer.done):
                         deadline_s = math.inf
                 deadline_s = min(deadline_s, trio.current_time() + timeout_s)
+                if only_reads and isinstance(error, _WaitingMember):
+                    patience_ends_s = min(patience_ends_s, deadline_s, trio.current_time() + _WAIT_PATIENCE_S)
+                    if trio.current_time() >= patience_ends_s:
+                        self._takes_waiting = True
+                        continue
                 if trio.current_time() >= deadline_s:
                     raise BackupError(f"{error}; gave up after {timeout_s:g} s") from error
                 if str(error) != reason:
                     reason = str(error)
                     reporter.notify(f"Retrying: {reason}")
             await trio.sleep(_RETRY_DELAY_S)
+
+    async def _avoid_ping_at_proxy(self) -> None:
+        """Without a login, a connection begins with PING, which a proxy holds while its primary serves no keys."""
+        if self.options.username or self.options.password or not await ask_if_proxy(self._entries[0], self.options):
+            return
+        await self._connections.close()
+        # A user without a password accepts any.
+        self.options = attrs.evolve(self.options, username="default", password="")
+        self._connections = ConnectionPool(self.options, _REPLY_TIMEOUT_S)
 
     async def _require_members(self) -> None:
         """Raise BackupError if a node waits for the members of its synchronous shard, and none of them answers."""
@@ -185,6 +215,14 @@ class Servers:
                         f"the shard of {address} waits for {' or '.join(members)}, because no running node is sure to "
                         "have all its writes. Start that node, or follow the advice of `trivet cluster check`"
                     )
+
+    async def require_no_successor(self, primary: Primary) -> None:
+        """Raise TemporaryError if another member has become the primary in a later version of the shard."""
+        version = int(primary.info["sync_record_version"])
+        for member in member_addresses(primary.info):
+            info = await self._replication_of(parse_address(member))
+            if info.get("role") == "master" and int(info.get("sync_record_version", 0)) > version:
+                raise TemporaryError(f"{member} has replaced the primary {primary.address}")
 
     async def _replication_of(self, address: Address) -> Mapping[str, str]:
         """Return the node's INFO replication, or no fields if it does not answer."""
@@ -208,9 +246,13 @@ class Servers:
             raise BackupError(f"{address} is a sentinel; give the address of a node")
         if ask is ask_node and node.is_primary and (transfer := transfer_in(node.info)):
             raise _Loading(address, transfer)
-        if node.is_primary and node.info.get("sync_state") in ("waiting", "promoting"):
-            # It can lack acknowledged writes.
-            raise TemporaryError(f"{address} serves no keys: {node.info.get('sync_reason')}")
+        if ask is ask_node and node.is_primary and is_waiting(node.info):
+            problem = f"{address} serves no keys: {node.info.get('sync_reason')}"
+            if is_no_member(node.info):
+                # It can lack acknowledged writes.
+                raise TemporaryError(problem)
+            if not self._takes_waiting:
+                raise _WaitingMember(problem)
         return node
 
     async def _primaries(self, known: Sequence[NodeView]) -> list[NodeSample]:
@@ -222,6 +264,7 @@ class Servers:
         primaries = [await self._sample(self._connections.get(node.address)) for node in listed]
         if problem := readiness.slots_problem(known, primaries):
             raise TemporaryError(problem)
+        has_waiting = any(is_waiting(node.info) for node in primaries)
         for entry, node in zip(listed, primaries, strict=True):
             if not (node.is_primary and node.view and node.view.id == entry.id):
                 raise TemporaryError("the nodes disagree about the owners of slots")
@@ -229,7 +272,8 @@ class Servers:
                 raise TemporaryError(
                     f"{entry.name} has half moved slots (`trivet cluster rebalance` finishes the move)"
                 )
-            if problem := readiness.node_problem(node):
+            # A shard that waits can take the whole cluster down, but each primary still has its data.
+            if not has_waiting and (problem := readiness.node_problem(node)):
                 raise TemporaryError(f"{entry.name} {problem}")
         return primaries
 

@@ -25,7 +25,7 @@ from trivet_deploy.admin.backup.layout import Primary, Servers, open_for_transfe
 from trivet_deploy.admin.backup.manifest import write_manifest
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError, errors_of
 from trivet_deploy.admin.backup.snapshots import Download
-from trivet_deploy.model.info import sync_problem
+from trivet_deploy.model.info import is_waiting, sync_problem
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Connection, encode_request
 from trivet_wire.failures import unwrap_group
@@ -50,7 +50,12 @@ async def back_up(
     """Write a backup into a new or empty directory. Raises BackupError and OSError."""
     with _claimed(directory):
         copier = _Copier(servers, directory, reporter, consistent)
-        shards = await verify(await servers.retry(copier.attempt, timeout_s, reporter), reporter)
+        shards = await verify(await servers.retry(copier.attempt, timeout_s, reporter, only_reads=True), reporter)
+        for primary in copier.waiting:
+            reporter.notify(
+                f"Warning: {primary.address} serves no keys: {primary.info['sync_reason']}. Its data can have writes "
+                "that were never acknowledged. If a node that does not answer has replaced it, they lack later writes."
+            )
         for contents in shards:
             contents.path = contents.path.rename(contents.path.with_suffix(".rdb"))
             if contents.foreign_keys:
@@ -92,6 +97,8 @@ def _lock(fd: int, directory: Path) -> None:
 class _Copier:
     def __init__(self, servers: Servers, directory: Path, reporter: Reporter, consistent: bool) -> None:
         self.taken_at = datetime.now(UTC)
+        # The primaries that have served no keys in the latest attempt.
+        self.waiting: list[Primary] = []
         self._servers = servers
         self._directory = directory
         self._reporter = reporter
@@ -100,9 +107,12 @@ class _Copier:
 
     async def attempt(self, layout: list[Primary]) -> list[tuple[Path, int]]:
         """Copy a snapshot of each primary with slots. Return the files and their slots."""
+        self.waiting = [node for node in layout if node.slots and is_waiting(node.info)]
         for node in layout:
+            if node in self.waiting:
+                await self._servers.require_no_successor(node)
             # On a new host, the first node starts as an empty primary, and other new nodes follow it.
-            if node.slots and not node.key_counts() and (problem := sync_problem(node.info)):
+            elif node.slots and not node.key_counts() and (problem := sync_problem(node.info)):
                 raise TemporaryError(f"{node.address} is empty, and has not joined its shard yet ({problem})")
         self._reporter.begin("Copying", None)
         pauses = self._consistent and sum(bool(primary.slots) for primary in layout) > 1

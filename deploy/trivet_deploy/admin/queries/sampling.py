@@ -8,7 +8,7 @@ from typing import Final, Literal, TypeVar
 import attrs
 import trio
 
-from trivet_client import ConnectionRejected
+from trivet_client import ConnectionRejected, Options
 from trivet_deploy.admin.queries.connection import (
     SERVER_ERRORS,
     UNREACHABLE,
@@ -266,6 +266,13 @@ async def ask_cluster_nodes(server: ServerConnection) -> list[NodeView]:
 async def ask_proxy(proxy: ServerConnection) -> ServerSample:
     # A login would wait for the primary, and so hide why the proxy has none.
     return ServerSample(proxy.address, info_fields(await proxy.call_without_login("PROXY", "INFO")))
+
+
+async def ask_if_proxy(address: Address, options: Options) -> ServerSample | None:
+    """Return the proxy at an address. None if it is another kind of server, or does not answer."""
+    with suppress(*SERVER_ERRORS), parsing_replies():
+        return await ask_proxy(ServerConnection(str(address), address, options=options))
+    return None
 
 
 async def ask_groups(

@@ -201,12 +201,11 @@ def _may_synchronize(server: Server, client: Client, is_recovery: bool = False) 
     if failover.is_under_way(server) and not is_recovery:
         raise CommandError(b"NOMASTERLINK Can't SYNC while failing over")
     primary_link = server.replication.primary_link
-    in_sync = server.synchronous.in_sync
-    if server.role.is_primary and in_sync.members() and in_sync.state is not State.LEADS:
+    replica = server.replication.replicas.find(client)
+    if sync.waits_to_lead(server) and not (replica is not None and sync.is_backup(server, replica)):
         raise CommandError(b"NOMASTERLINK Can't SYNC while this node is not the primary of its in-sync set")
     if primary_link is not None and primary_link.state != CONNECTED and not is_recovery:
         raise CommandError(b"NOMASTERLINK Can't SYNC while not connected with my master")
-    replica = server.replication.replicas.find(client)
     if replica is not None and not replica.wants_keys and not replica.accepts_eof:
         raise CommandError(b"ERR Filtered replica requires EOF capability")
     return True

@@ -35,6 +35,7 @@ from trivet_node.server.replication.sentinels import report_change
 from trivet_node.server.replication.wait import unblock_satisfied_waits
 from trivet_node.server.state import CHECK_GOOD_REPLICAS, Server
 from trivet_node.server.synchronous import questions
+from trivet_node.server.synchronous.machine.in_sync_set import State
 from trivet_wire.host.steps import declare_step
 from trivet_wire.units import MS_PER_S
 
@@ -66,6 +67,17 @@ def synchronize_replica(server: Server, client: Client, replication_id: bytes, n
             server.stats.partial_syncs_refused += 1
         _start_full_sync(server, replica)
     report_change(server)
+
+
+def waits_to_lead(server: Server) -> bool:
+    """Return whether this is a synchronous primary that the voters have not confirmed. No replica may copy it."""
+    in_sync = server.synchronous.in_sync
+    return server.role.is_primary and len(in_sync.members()) != 0 and in_sync.state is not State.LEADS
+
+
+def is_backup(server: Server, replica: Replica) -> bool:
+    """Return whether a client wants only a snapshot, which changes nothing here. A new backlog would change the ID."""
+    return not replica.wants_stream and server.replication.backlog is not None
 
 
 def next_receivers(server: Server) -> list[Replica]:
@@ -153,9 +165,12 @@ def start_snapshot_if_needed(server: Server) -> None:
     """
     if must_save_history(server) and server.snapshots.last_succeeded:
         return
-    if recovery.is_under_way(server) or (server.cluster is not None and server.cluster.state.must_keep_replicas()):
-        return
     waiting = server.replication.replicas.in_state(WAITS_FOR_SNAPSHOT)
+    if recovery.is_under_way(server) or (server.cluster is not None and server.cluster.state.must_keep_replicas()):
+        # An operator may have to repair the voters before this ends, and first wants a backup.
+        is_for_backups = waits_to_lead(server) and all(is_backup(server, replica) for replica in waiting)
+        if not is_for_backups:
+            return
     if waiting and not server.slot_imports and not _may_wait_for_more(server, waiting):
         server.drivers.snapshots.start_replica_snapshot()
 
@@ -266,7 +281,9 @@ def _send_functions(server: Server, replica: Replica) -> None:
 def _send_full_resync(server: Server, replica: Replica, offset: int) -> None:
     replica.state = SNAPSHOT_UNDER_WAY
     replica.snapshot_offset = offset
-    server.replication.history.is_shared = True
+    if not waits_to_lead(server):
+        # After a mere backup, a primary that turns out to be replaced can still continue its successor's stream.
+        server.replication.history.is_shared = True
     if not replica.uses_sync:
         replica.client.reply.raw(b"+FULLRESYNC %s %d\r\n" % (server.replication.history.id, offset))
         server.mark_pending(replica.client)
