@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_nodes
-from trivet_deploy.model.info import ReportedWait, follows
+from trivet_deploy.model.info import ReportedWait, follows, is_waiting
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.places import place_of
@@ -226,6 +226,12 @@ class FleetSample:
     def owners(self) -> list[NodeSample]:
         """The primaries that answer, except those of a cluster that have no slots."""
         return [node for node in self.nodes if node.is_primary and node.slots != 0]
+
+    @property
+    def serving(self) -> list[NodeSample]:
+        """The owners that run commands on their keys now."""
+        running = (node for node in self.owners if not (node.is_cluster_down or is_waiting(node.info)))
+        return [node for node in running if node.info.get("loading") != "1"]
 
     @property
     def failovers(self) -> list[Failover]:

@@ -62,11 +62,11 @@ def slot_shares(sample: FleetSample) -> list[Share]:
     """Return the shares in the order of their first slots, the unserved one last. Without a cluster there are none."""
     if not any(node.view for node in sample.nodes):
         return []
-    owned = sorted((sorted(node.view.owned_slots()), str(node.address)) for node in sample.owners if node.view)
+    owned = sorted((sorted(node.view.owned_slots()), str(node.address)) for node in sample.serving if node.view)
     # The color depends on the slots, so a shard keeps it in a failover.
     shares = [_share(name, slots, _FIRST_HUE + _HUES * slots[0] // SLOT_COUNT) for slots, name in owned]
     unserved = sorted(set(range(SLOT_COUNT)).difference(*(slots for slots, _ in owned)))
-    return [*shares, _share("no primary answers", unserved, None)] if unserved else shares
+    return [*shares, _share("not served", unserved, None)] if unserved else shares
 
 
 def _share(name: str, slots: Sequence[int], hue: int | None) -> Share:

@@ -44,8 +44,10 @@ def _summary(sample: FleetSample, ops_per_s: float) -> str:
     primaries = [node for node in sample.nodes if node.is_primary]
     keys = sum(map(_keys, primaries))
     parts = [f"{ops_per_s:,.0f} operations/s", "1 key" if keys == 1 else f"{keys:,} keys"]
-    if any(node.slots is not None for node in primaries):
-        parts.append(f"{sum(node.slots or 0 for node in primaries)} of {SLOT_COUNT} slots served")
+    if any(node.slots is not None for node in sample.nodes):
+        served = {slot for node in sample.serving if node.view for slot in node.view.owned_slots()}
+        by_whom = " by the nodes in reach" if any(node.is_out_of_reach for node in sample.nodes) else ""
+        parts.append(f"{len(served)} of {SLOT_COUNT} slots served{by_whom}")
     return ", ".join(parts)
 
 

@@ -3,11 +3,13 @@
 import re
 from itertools import pairwise
 
+import pytest
 from attrs import evolve
 
 from tests.support.fleets import changed, fleet, node, without
 from trivet_deploy.admin.monitoring.charts import history_charts, slot_shares
 from trivet_deploy.admin.monitoring.history import History
+from trivet_deploy.admin.monitoring.overview import overview
 from trivet_deploy.admin.monitoring.views import View
 from trivet_deploy.admin.monitoring.web import live_page, table_page
 
@@ -71,3 +73,27 @@ def test_a_failover_is_marked_once_also_if_the_replica_was_silent_before():
     for chart in history_charts(kept):
         assert chart.failovers == [(95, "127.0.0.1:7003 became a primary 2 s ago")]
     assert not periods(fleet(0), promoted(2, run_id="restarted as a primary"))[0].promoted
+
+
+def with_each(sample, numbers, **changes):
+    info = changes.pop("info", {})
+    return changed(sample, *(evolve(sample.nodes[n], info=sample.nodes[n].info | info, **changes) for n in numbers))
+
+
+@pytest.mark.parametrize(
+    ("sample", "served"),
+    [
+        (fleet(0), 16384),
+        (with_each(fleet(0), range(6), cluster={"cluster_state": "fail"}), 0),
+        (with_each(fleet(0), [3], cluster={"cluster_state": "fail"}), 16384),
+        (with_each(fleet(0), [0], info={"loading": "1"}), 10923),
+        (with_each(fleet(0), [0], info={"sync_state": "waiting"}), 10923),
+        (with_each(fleet(0), [0], info={"sync_state": "promoting"}), 10923),
+        (without(fleet(0), 0), 10923),
+        (changed(fleet(0), node(3, 0, 3, is_primary=True)), 16384),
+    ],
+    ids=["ok", "down", "replica down", "loading", "waiting", "promoting", "silent", "claimed twice"],
+)
+def test_the_headline_and_the_bar_count_only_slots_that_are_served(sample, served):
+    assert overview(sample, sample).title.endswith(f", {served} of 16384 slots served")
+    assert sum(share.slots for share in slot_shares(sample) if share.hue is None) == 16384 - served
