@@ -1,6 +1,7 @@
 """The command line of `trivet cluster check`."""
 
 import json
+import sys
 from itertools import groupby
 from typing import Any, Final
 
@@ -110,6 +111,8 @@ def _show(sample: FleetSample, findings: list[health.Finding]) -> None:
     if count := sum(not node.users for node in sample.nodes if node.info):
         echo(f"Nodes whose users were not compared: {count}. They refuse ACL LIST.")
     # This is no finding: tests and small uses need no compiler.
-    if count := sum(node.info.get("trivet_build") == "interpreted" for node in sample.nodes):
-        advice = interpreted_notice() or "To compile them, install Trivet there with TRIVET_COMPILED=1."
-        echo(f"Interpreted nodes: {count}. {advice}")
+    if interpreted := [node for node in sample.nodes if node.info.get("trivet_build") == "interpreted"]:
+        # Nodes in containers or on other hosts run another installation than this command does.
+        is_own = all(node.info.get("executable") == sys.executable for node in interpreted)
+        advice = (is_own and interpreted_notice()) or "They are slow. At its start, each logs how to compile it."
+        echo(f"Interpreted nodes: {len(interpreted)}. {advice}")

@@ -89,8 +89,12 @@ def server_down(sample: FleetSample) -> Iterator[str]:
     for kind, server in sample.servers:
         if server.problem and not server.is_out_of_reach:
             # Starting the server would not help if this tool rejects its certificate.
-            detail = f" ({server.error})" if "CERTIFICATE_VERIFY_FAILED" in server.error else ""
+            detail = f" ({server.error})" if _is_untrusted(server) else ""
             yield f"{kind} {server.address}: {server.problem}{detail}"
+
+
+def _is_untrusted(server: ServerSample) -> bool:
+    return "CERTIFICATE_VERIFY_FAILED" in server.error
 
 
 def old_release(sample: FleetSample) -> Iterator[str]:
@@ -643,11 +647,81 @@ def _number(node: NodeSample, field: str) -> int:
 # The table.
 
 
+_CHECK_LINKS: Final = "Check the network and the passwords between them, and read their logs."
+
+
+def _silent(servers: Iterable[ServerSample]) -> list[str]:
+    """Return the servers that a start may help. One that refuses this tool, or that other servers reach, runs."""
+    return [str(each.address) for each in servers if each.problem == NO_ANSWER and not _is_untrusted(each)]
+
+
+def _all_run(sample: FleetSample) -> bool:
+    """Return whether all nodes and voters run. A node leads neither to stopped sentinels nor to a stopped member."""
+    is_cluster = any(node.cluster for node in sample.nodes)
+    members = max((member_count(node.info) for node in sample.nodes), default=0)
+    uses_sentinels = members or any(node.view and "nofailover" in node.view.flags for node in sample.nodes)
+    are_found = bool(sample.sentinels) or (is_cluster and not uses_sentinels)
+    return are_found and len(sample.nodes) >= members and not _silent((*sample.nodes, *sample.sentinels))
+
+
+def _has_lost_node(sample: FleetSample) -> bool:
+    """Return whether a node knows an owner of slots that no server of the sample is, as after the loss of a disk."""
+    ids = {node.view.id for node in sample.nodes if node.view}
+    return any(each.slots and each.id not in ids for node in sample.nodes for each in node.known)
+
+
+def _advise_on_cluster_down(sample: FleetSample) -> str:
+    bus = (
+        "Check that the nodes reach each other's bus ports, and that they have the same cluster-secret, or without "
+        "one the same password. A node logs each peer that it refuses."
+    )
+    if silent := _silent(sample.nodes):
+        return f"Start the nodes that do not answer: {', '.join(silent)}. {bus}"
+    if _has_lost_node(sample):
+        return f"A node with slots is missing, or another runs at its address. Start it with its files. {bus}"
+    return f"All nodes run. {bus}"
+
+
+def _advise_on_waiting_shard(sample: FleetSample) -> str:
+    first = f"All servers run. {_CHECK_LINKS}" if _all_run(sample) else "Start the missing member or sentinels."
+    return f"{first} If all members are lost, FAILOVER ACCEPT-LOSS promotes another node."
+
+
+def _advise_on_quorum(sample: FleetSample) -> str:
+    first = "All voters run. Let" if _all_run(sample) else "Start the missing voters, let"
+    return (
+        f"{first} them write their files, or restore the network and the passwords between them. "
+        "All sentinels must monitor the same primary."
+    )
+
+
+def _unless_replicas_run(advice: str) -> Callable[[FleetSample], str]:
+    """Return an advice to start a replica, which gives way if each primary has one and none is missing."""
+
+    def advise(sample: FleetSample) -> str:
+        followed = {node.followed for node in sample.nodes}
+        have_replicas = all(primary.address in followed or sample.replicas_of(primary) for primary in sample.owners)
+        if _silent(sample.nodes) or not have_replicas:
+            return advice
+        return "Its replicas run. If this lasts, follow the advice about them, and read their logs."
+
+    return advise
+
+
+def _advise_on_refused_writes(sample: FleetSample) -> str:
+    first = "Start or add replicas" if _silent(sample.nodes) else "Bring its replicas in sync, add further ones"
+    return f"{first}, or lower min-replicas-to-write."
+
+
 def _advise_on_missing_primary(sample: FleetSample) -> str:
     if all(len(node.known) == 1 and not node.slots for node in sample.nodes):
         return "This node has not joined a cluster. `trivet form` joins it, or says why not. Also check another node."
     if any(waits_for_data(sample)):
         return "Follow the advice of the rule waits-for-data."
+    if _all_run(sample) and not _has_lost_node(sample):
+        unowned = " If no node lists these slots, `redis-cli --cluster fix` assigns them."
+        is_cluster = any(node.cluster for node in sample.nodes)
+        return f"All servers run. {_CHECK_LINKS}{unowned if is_cluster else ''}"
     if any(member_count(node.info) for node in sample.nodes):
         return (
             "A member takes over as soon as most sentinels run. Start the missing servers. If their hosts are gone for "
@@ -716,6 +790,8 @@ def _how_to_give_up(sample: FleetSample) -> str:
 
 
 def _advise_on_silent_server(sample: FleetSample) -> str:
+    if not _silent(server for _, server in sample.servers):
+        return "It runs, but this check cannot use it. Give all servers the same login and a valid certificate."
     text = "Read its log, and start it."
     if any(node.cluster for node in sample.nodes):
         text += " `trivet cluster remove-node` removes a lost node, once the others regard it as failed."
@@ -734,12 +810,7 @@ RULES: Final = (
     Rule("lost-majority", CRITICAL, lost_majority, lost_majority_advice),
     Rule("waits-for-data", CRITICAL, waits_for_data, _advise_on_wait),
     Rule("no-primary", CRITICAL, no_primary, _advise_on_missing_primary, needs_all_nodes=True),
-    Rule(
-        "cluster-down",
-        CRITICAL,
-        cluster_down,
-        "Start the missing primaries. Check that the nodes reach each other's bus ports.",
-    ),
+    Rule("cluster-down", CRITICAL, cluster_down, _advise_on_cluster_down),
     Rule(
         "slot-conflict",
         CRITICAL,
@@ -753,22 +824,10 @@ RULES: Final = (
         "Send these nodes `ACL SETUSER NAME +replconf` for the sentinels' auth-user, then `CONFIG REWRITE`, or with an "
         "aclfile `ACL SAVE`. Without a majority of votes, the failure of any member stops its shard.",
     ),
-    Rule(
-        "sync-waiting",
-        CRITICAL,
-        waiting,
-        "Start the missing member or sentinels. If all members are lost, FAILOVER ACCEPT-LOSS promotes another node.",
-    ),
-    Rule(
-        "no-quorum",
-        CRITICAL,
-        no_quorum,
-        "Start the missing voters, let them write their files, or restore the network between them. "
-        "All sentinels must monitor the same primary.",
-        needs_all_nodes=True,
-    ),
+    Rule("sync-waiting", CRITICAL, waiting, _advise_on_waiting_shard),
+    Rule("no-quorum", CRITICAL, no_quorum, _advise_on_quorum, needs_all_nodes=True),
     Rule("disk", CRITICAL, disk, "Read the node's log. Free or repair its disk, then send BGSAVE or BGREWRITEAOF."),
-    Rule("writes-refused", CRITICAL, writes_refused, "Start or add replicas, or lower min-replicas-to-write."),
+    Rule("writes-refused", CRITICAL, writes_refused, _advise_on_refused_writes),
     Rule("sentinel-disk", CRITICAL, sentinel_disk, "Read the sentinel's log. Free or repair its disk."),
     Rule("copies-differ", CRITICAL, differ, differ_advice),
     Rule("certificate-urgent", CRITICAL, certificate_urgent, _RENEW),
@@ -779,7 +838,9 @@ RULES: Final = (
         "no-replica",
         WARNING,
         no_replica,
-        "Start its replica, or add one: `trivet cluster add-node --replica-of`, or REPLICAOF without a cluster.",
+        _unless_replicas_run(
+            "Start its replica, or add one: `trivet cluster add-node --replica-of`, or REPLICAOF without a cluster."
+        ),
         needs_all_nodes=True,
     ),
     Rule(
@@ -788,7 +849,12 @@ RULES: Final = (
         not_begun,
         "Run three sentinels of Trivet that reach the node, or set replication-mode async.",
     ),
-    Rule("one-copy", WARNING, one_copy, "Start or add a replica. Until then, a failure of this node stops its shard."),
+    Rule(
+        "one-copy",
+        WARNING,
+        one_copy,
+        _unless_replicas_run("Start or add a replica. Until then, a failure of this node stops its shard."),
+    ),
     Rule(
         "no-member",
         WARNING,

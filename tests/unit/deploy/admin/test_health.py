@@ -330,3 +330,33 @@ def test_a_replica_that_keeps_its_data_does_not_hide_the_advice_for_another_wait
     both = advice(*diverged, dead(0), node(3, info=WAITS))
     assert "Start the missing node" in both
     assert "have different data" in both
+
+
+DOWN = {"cluster_state": "fail"}
+CUT_OFF = {"master_link_status": "down"}
+WAITING = ACTIVE | {"sync_state": "waiting"}
+ALONE = ACTIVE | {"sync_members": "1"}
+# For each rule: a sample in which all its servers run, and one in which a start helps.
+STARTS = {
+    "cluster-down": (fleet(*(node(n, cluster=DOWN) for n in range(6))), fleet(dead(0), node(1, cluster=DOWN))),
+    "sync-waiting": (fleet(node(0, info=WAITING), sentinels="abc"), fleet(node(0, info=WAITING))),
+    "no-quorum": (fleet(sentinels="abc", without_quorum=["shard"]), fleet(node(0, info=ACTIVE))),
+    "no-primary": (fleet(node(0, slots="0-50")), fleet(dead(0))),
+    "no-replica": (fleet(node(3, info=CUT_OFF)), fleet(dead(3))),
+    "one-copy": (fleet(node(0, info=ALONE)), fleet(node(0, info=ALONE), dead(3))),
+    "writes-refused": (
+        fleet(node(0, info={"min_slaves_good_slaves": "0"}, settings={"min-replicas-to-write": "1"})),
+        fleet(node(0, info={"min_slaves_good_slaves": "0"}, settings={"min-replicas-to-write": "1"}), dead(3)),
+    ),
+    "server-down": (fleet(evolve(dead(3), problem="WRONGPASS")), fleet(dead(3))),
+}
+
+
+@pytest.mark.parametrize("rule", STARTS)
+def test_only_a_server_that_may_be_down_is_to_be_started(rule: str) -> None:
+    advices = [next(each.advice for each in check(sample) if each.rule.name == rule) for sample in STARTS[rule]]
+    assert [bool(re.search(r"\b[Ss]tart\b", advice)) for advice in advices] == [False, True]
+
+
+def test_a_cluster_that_is_down_although_all_nodes_run_may_have_different_secrets() -> None:
+    assert "cluster-secret" in check(STARTS["cluster-down"][0])[0].advice
