@@ -4,6 +4,7 @@
 #     redis-cli -c -p 7001                                          from this machine; nodes listen on 127.0.0.1:7001 to 7006
 #     redis-cli -p 26379 sentinel masters                           sentinels listen on 127.0.0.1:26379 to 26381
 #     docker compose exec node-1 redis-cli -c                       in the network; other containers use node-1:6379
+#     docker compose exec node-1 trivet status                      the roles and states of all servers
 #     trivet cluster check 127.0.0.1:7001 --ignore one-host         all tools work from this machine, too
 #
 # A file .env can set the ports (NODE_1_PORT ...), TRIVET_PASSWORD, TRIVET_SETTINGS and TRIVET_REPLICATION_MODE=async.
@@ -18,6 +19,8 @@ x-image: &image
   environment:
     # All containers share one machine, and `trivet cluster check` says so.
     TRIVET_HOST_ID: docker
+    # Through these, `trivet status` finds all servers, also in a container that has none.
+    TRIVET_SERVERS: node-1:6379 node-2:6379 node-3:6379
     TRIVET_BIND: ${TRIVET_BIND:-}
     TRIVET_PASSWORD: ${TRIVET_PASSWORD:-}
     TRIVET_REPLICATION_MODE: ${TRIVET_REPLICATION_MODE:-}

@@ -40,6 +40,8 @@ RUN useradd --system --user-group --home-dir /data --create-home trivet && chmod
 # TRIVET_FAULTS_URL is for `trivet fault` in a container that runs `faults`. Nothing listens there otherwise.
 ENV PATH=/opt/trivet/bin:$PATH HOME=/data PYTHONUNBUFFERED=1 TRIVET_FAULTS_URL=http://127.0.0.1:6999
 ENV TRIVET_PASSWORD_ALIASES="REDIS_PASSWORD VALKEY_PASSWORD"
+# With this variable, `trivet status` and the other monitoring commands need no address.
+ENV TRIVET_SERVERS=""
 USER trivet
 WORKDIR /data
 VOLUME /data

@@ -6,12 +6,17 @@ from typing import Any
 
 import attrs
 import click
+import trio
 
 from trivet_client import Options
+from trivet_deploy.admin.queries.sampling import ask_if_proxy
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
 from trivet_deploy.cli.directory_options import cluster_options, errors_shown
+from trivet_deploy.cli.own_servers import is_in_container, own_servers
 from trivet_deploy.model.health import RULES
+from trivet_deploy.model.info import primary_of, sentinels_of
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.servers.launcher import temporary
 from trivet_deploy.servers.launcher.certificates import client_context
 from trivet_deploy.servers.launcher.known import KnownCluster, NotFound, find, known_clusters
 from trivet_deploy.servers.launcher.login import login_of
@@ -45,15 +50,34 @@ def ignore_option(command: Callable[..., None]) -> Callable[..., None]:
 
 
 def choose_target(*, server: str | None, port: int | None, folder: Path | None, **connection: Any) -> Target:
-    """Return the target of a command line: `server`, or else a cluster of `trivet up`. Raises ClickException.
+    """Return the target of a command line: `server`, a cluster of `trivet up`, or the servers of this container.
 
-    `connection` are the arguments of client_options().
+    `connection` are the arguments of client_options(). Raises ClickException.
     """
+    if server is None and means_container(port, folder):
+        return behind_proxy(Target(tuple(own_servers()), client_options(**connection)))
     if server is None:
         cluster = find_cluster(port, folder, connection["tls"])
         plan = cluster.state.plan
         return _target_in(cluster, (*plan.nodes, *plan.sentinels), login_of(plan))
     return target_at(address_of(server), client_options(**connection))
+
+
+def means_container(port: int | None, folder: Path | None) -> bool:
+    """Return whether a command without an address means the servers of this container, and none of the launcher."""
+    if port is not None or folder is not None or not is_in_container():
+        return False
+    with errors_shown():
+        return not temporary.is_inside() and not known_clusters()
+
+
+def behind_proxy(target: Target) -> Target:
+    """If the first entry is a proxy, replace it by its primary and its sentinels. Otherwise it would pass for a node."""
+    first, *others = target.entries
+    if (proxy := trio.run(ask_if_proxy, first, target.options)) is None:
+        return target
+    named = filter(None, (primary_of(proxy.info), *sentinels_of(proxy.info)))
+    return Target((*map(address_of, named), *others), target.options, (first,))
 
 
 def target_at(address: Address, options: Options) -> Target:

@@ -17,12 +17,13 @@ from trivet_deploy.model.info import (
     expiring,
     lost_sentinels,
     member_addresses,
+    member_count,
     primary_of,
     set_aside_notices,
     set_aside_warnings,
     sync_state,
 )
-from trivet_deploy.model.sample import NodeSample, SentinelSample, ServerSample
+from trivet_deploy.model.sample import FleetSample, NodeSample, SentinelSample, ServerSample
 from trivet_deploy.servers.launcher.login import login_of
 from trivet_deploy.servers.launcher.plan import ClusterPlan, ServerPlan
 from trivet_deploy.servers.supervisor.port_holders import holder_of
@@ -33,6 +34,7 @@ from trivet_wire.connection import ErrorReply
 OK = "ok"
 DOWN = "down"
 PAUSED = "paused"
+_NOT_FOUND = "none was found"
 
 
 @attrs.frozen
@@ -93,6 +95,20 @@ async def gather(
     ]
 
 
+def statuses_in(sample: FleetSample) -> list[ServerStatus]:
+    """Return the status of servers that were found through an address, and a row for a kind that must be missing."""
+    rows = []
+    for kind, server in sample.servers:
+        row = ServerStatus(str(server.address), server.address.port, None, kind, "-", server.problem)
+        rows.append(row if server.problem else _described(row, server))
+    if not sample.nodes:
+        rows.append(ServerStatus("-", 0, None, "node", "-", _NOT_FOUND))
+    elif not sample.sentinels and any(member_count(node.info) for node in sample.nodes):
+        # A node does not know its sentinels, and an idle one does not notice that they have stopped.
+        rows.append(ServerStatus("-", 0, None, "sentinel", "-", _NOT_FOUND))
+    return rows
+
+
 async def have_password(plan: ClusterPlan, running: Collection[str]) -> bool:
     """Return whether all running members and sentinels require a password, and accept that of `plan`."""
     servers = [(server.name, server.address) for server in (*plan.nodes, *plan.sentinels) if server.name in running]
@@ -105,18 +121,18 @@ async def have_password(plan: ClusterPlan, running: Collection[str]) -> bool:
     return bool(servers)
 
 
-def status_table(rows: Sequence[ServerStatus], title: str) -> Table:
-    """Return the table that `trivet up` and `trivet status` show."""
+def status_table(rows: Sequence[ServerStatus], title: str, *, are_local: bool = True) -> Table:
+    """Return the table that `trivet up` and `trivet status` show. Only local servers have a column for their pid."""
     table = Table(title=title, title_justify="left")
     is_sync = any(row.members for row in rows)
-    for heading in ("process", "pid", "role", "serves", "state"):
+    for heading in (*(("process", "pid") if are_local else ("server",)), "role", "serves", "state"):
         table.add_column(heading)
     if is_sync:
         table.add_column("copies")
     for row in rows:
         color = {OK: "green", DOWN: "red"}.get(row.state, "yellow")
-        pid = "-" if row.pid is None else str(row.pid)
-        table.add_row(row.name, pid, row.role, row.serves, styled(row.state, color), *_copies(row))
+        pid = ["-" if row.pid is None else str(row.pid)] if are_local else []
+        table.add_row(row.name, *pid, row.role, row.serves, styled(row.state, color), *_copies(row))
     return table
 
 

@@ -1,0 +1,43 @@
+"""The servers that a command without an address means inside a container of our image."""
+
+import contextlib
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import click
+
+from trivet_deploy.cli.connecting import address_of
+from trivet_deploy.network import LOOPBACK
+from trivet_wire.addresses import Address
+
+# The image sets it to an empty text, and the Compose files to some addresses, separated by spaces.
+SERVERS_VARIABLE: Final = "TRIVET_SERVERS"
+PROCESSES: Final = Path("/proc")
+# Options and files can choose any port, and a server shows it in its title. With the host's network, a usual port could
+# be that of somebody else's server, which must not get the password.
+_TITLE: Final = re.compile(rb"trivet-(?:node|sentinel|proxy) (\S+):(\d+)")
+_WILDCARDS: Final = {"*": LOOPBACK, "0.0.0.0": LOOPBACK, "::*": "::1", "::": "::1"}
+
+
+def is_in_container() -> bool:
+    return SERVERS_VARIABLE in os.environ
+
+
+def own_servers() -> list[Address]:
+    """Return the servers in the variable, and then those that run in this container. Raises UsageError for none."""
+    found = [*map(address_of, os.environ[SERVERS_VARIABLE].split()), *sorted(_running_servers())]
+    if not found:
+        raise click.UsageError("no server runs in this container: give the HOST:PORT of one")
+    return found
+
+
+def _running_servers() -> Iterator[Address]:
+    for path in PROCESSES.glob("[0-9]*/cmdline"):
+        # The process may have ended.
+        with contextlib.suppress(OSError):
+            if title := _TITLE.match(path.read_bytes()):
+                host = os.fsdecode(title[1])
+                yield Address(_WILDCARDS.get(host, host), int(title[2]))
