@@ -108,7 +108,7 @@ def test_new_certificates(site: Site) -> None:
 
 def test_the_documented_commands_change_the_password(site: Site) -> None:
     require_redis_server()
-    functions, _, first, second = examples("docs/security.md", "sh", "Change the password")
+    functions, first, second = examples("docs/security.md", "sh", "Change the password")
     old, new = site.password, "a 'new\" $one"
     sentinels = " ".join(str(sentinel.address) for sentinel in site.plan.sentinels)
     variables = {"OLD": old, "NEW": new, "NODE": str(site.address), "SENTINELS": sentinels, "NAME": "trivet"}

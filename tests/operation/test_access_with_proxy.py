@@ -54,15 +54,15 @@ def check_failover(site: Site) -> None:
 
 def change_password(site: Site, new: str, tell_proxy: bool) -> None:
     require_redis_server()
-    *functions, first, second = examples("docs/security.md", "sh", "Change the password")
-    groups = {"NODES": site.plan.nodes, "SENTINELS": site.plan.sentinels}
-    variables = {name: " ".join(str(each.address) for each in group) for name, group in groups.items()}
+    function, first, second = examples("docs/security.md", "sh", "Change the password")
+    sentinels = " ".join(str(each.address) for each in site.plan.sentinels)
+    variables = {"NODE": str(site.plan.nodes[0].address), "SENTINELS": sentinels}
     variables |= {"OLD": site.password, "NEW": new, "NAME": "mymaster"}
-    site.follow("".join([*functions, first]), {}, **variables)
+    site.follow(function + first, {}, **variables)
     site.password = new
     if tell_proxy:
         site.up("--password", new)
-    site.follow("".join([*functions, second]), {}, **variables)
+    site.follow(function + second, {}, **variables)
 
 
 async def metrics(site: Site) -> list[tuple[str, str | None, float]]:

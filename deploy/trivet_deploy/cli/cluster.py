@@ -6,6 +6,7 @@ import click
 
 from trivet_deploy.admin.cluster import operation
 from trivet_deploy.admin.cluster.plan import THRESHOLD
+from trivet_deploy.cli.call import call
 from trivet_deploy.cli.check import check
 from trivet_deploy.cli.cluster_nodes import add_node, give_up_shard, remove_node, replace_node
 from trivet_deploy.cli.cluster_operation import common_options, execute, options_of
@@ -15,11 +16,11 @@ from trivet_deploy.cli.replication_mode import replication
 _PERCENT: Final = 100
 
 
-@click.group("cluster", commands=[add_node, check, give_up_shard, remove_node, replace_node, replication])
+@click.group("cluster", commands=[add_node, call, check, give_up_shard, remove_node, replace_node, replication])
 def cluster() -> None:
-    """Check a running cluster, move slots between its nodes, and add, replace and remove nodes.
+    """Check a running cluster, send its nodes a command, move slots, and add, replace and remove nodes.
 
-    Clients can use all keys meanwhile. If a command is interrupted, run it again: it continues.
+    Clients can use all keys meanwhile. If a change of slots or nodes is interrupted, run it again: it continues.
     """
 
 

@@ -72,7 +72,7 @@ def means_container(port: int | None, folder: Path | None) -> bool:
 
 
 def behind_proxy(target: Target) -> Target:
-    """If the first entry is a proxy, replace it by its primary and its sentinels. Otherwise it would pass for a node."""
+    """If the first entry is a proxy, replace it by its primary and sentinels. Otherwise it would pass for a node."""
     first, *others = target.entries
     if (proxy := trio.run(ask_if_proxy, first, target.options)) is None:
         return target

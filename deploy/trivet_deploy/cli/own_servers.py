@@ -30,7 +30,7 @@ def own_servers() -> list[Address]:
     """Return the servers in the variable, and then those that run in this container. Raises UsageError for none."""
     found = [*map(address_of, os.environ[SERVERS_VARIABLE].split()), *sorted(_running_servers())]
     if not found:
-        raise click.UsageError("no server runs in this container: give the HOST:PORT of one")
+        raise click.UsageError("no server was found in this container: give the HOST:PORT of one")
     return found
 
 

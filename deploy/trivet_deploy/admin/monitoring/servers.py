@@ -17,10 +17,10 @@ from trivet_deploy.admin.queries.connection import (
     parsing_replies,
 )
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_groups, ask_info, internal_address
-from trivet_deploy.model.info import watched_primary
+from trivet_deploy.model.info import member_addresses, watched_primary
 from trivet_deploy.model.sample import FleetSample, NodeSample, SentinelSample, ServerSample
 from trivet_wire import sentinel_endpoints
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import Address, parse_address
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.reply_parsing import entry_fields, info_fields
 
@@ -46,6 +46,24 @@ async def find_servers(entry: Address, options: Options, known_sentinels: Sequen
     with parsing_replies():
         async with ConnectionPool(options) as pool:
             return await _find_servers(pool, entry, options, known_sentinels)
+
+
+async def find_nodes(entry: Address, options: Options, known_sentinels: Sequence[Address] = ()) -> list[Address] | None:
+    """Return the nodes that belong to the node at `entry`, also failed ones. None if it is a sentinel.
+
+    In a cluster, this does not wait for a sentinel. Raises one of SERVER_ERRORS.
+    """
+    with parsing_replies():
+        async with ConnectionPool(options) as pool:
+            info = (await ask_info(pool.get(entry))).info
+            if "sentinel_masters" in info:
+                return None
+            if info.get("cluster_enabled") == "1":
+                return sorted(await _cluster_nodes(pool.get(entry)))
+            nodes = set((await _find_servers(pool, entry, options, known_sentinels)).nodes)
+            # While no sentinel answers, only the shard configuration has a member that is down.
+            members = set(map(parse_address, member_addresses(info)))
+            return sorted(nodes | members if len(nodes) < len(members) else nodes)
 
 
 def search_order(sample: FleetSample, entry: Address, is_entry_sentinel: bool) -> list[Address]:

@@ -41,7 +41,7 @@ CHOOSING = {
 }
 # These always need the address of a server, or a file.
 NAMING = {"form", "backup", "restore", "hotkeys", "rdb"} | {
-    f"cluster {name}" for name in ("add-node", "give-up-shard", "rebalance", "remove-node", "replace-node")
+    f"cluster {name}" for name in ("add-node", "call", "give-up-shard", "rebalance", "remove-node", "replace-node")
 }
 # These start their own servers, or reach none. `fault` reaches only those at $TRIVET_FAULTS_URL.
 OTHERS = {"node", "sentinel", "proxy", "run", "demo", "drill", "simulate", "bench", "list", "configure", "aof", "fault"}

@@ -109,6 +109,13 @@ def test_check_and_backup_reach_a_node_whose_certificate_lacks_its_address(node,
     assert "certificate" not in output
 
 
+def test_status_and_call_use_tls(node, tmp_path):
+    commands = "trivet cluster call $NODE ECHO -@all; trivet status $NODE"
+    output = run_block(commands, tmp_path, NODE=f"localhost:{node.port}", check=False)
+    assert ": -@all" in output
+    assert "primary" in output
+
+
 def test_the_port_accepts_plain_connections_only_while_that_is_allowed(node):
     node.set("tls-allow-plain", "yes")
     with redis.Redis(HOST, node.port, retry=None) as plain:
