@@ -17,7 +17,7 @@ from trivet_client import Options
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError, errors_of, is_temporary
 from trivet_deploy.admin.cluster.transfers import Advances, Transfer, transfer_in
 from trivet_deploy.admin.queries.connection import ConnectionPool, ServerConnection
-from trivet_deploy.admin.queries.sampling import ask_info, ask_node, ask_if_proxy
+from trivet_deploy.admin.queries.sampling import ask_if_proxy, ask_info, ask_node
 from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView
 from trivet_deploy.model.info import is_no_member, is_waiting, key_counts, member_addresses, unix_ms
