@@ -152,7 +152,7 @@ class BecomePrimary(ServerEffect):
 
 @final
 class RequestPromotion(ServerEffect):
-    """Ask the sentinels to record this replica as the primary of its in-sync set."""
+    """Ask the voters to record this replica as the primary of its in-sync set."""
 
 
 @final

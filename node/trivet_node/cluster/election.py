@@ -6,7 +6,7 @@ Then it requests votes in a new epoch. A primary votes once in an epoch, and wit
 replica of each primary. With a majority the replica becomes the primary in that epoch. Without one it tries again.
 If other replicas may stand at the same time, each adds a random delay, so that they do not split the votes.
 
-With synchronous replication, the replica asks the sentinels for the record instead (server/synchronous/).
+With synchronous replication, the replica asks its shard's voters for the record instead (server/synchronous/).
 `cluster-replica-no-failover yes` leaves failovers to sentinels. (Redis Cluster specification, "Replica election and
 promotion". Redis always waits 500 ms to 1 s, and four node timeouts before the next attempt.)
 """

@@ -9,7 +9,7 @@ Three facts select the rules: whether the node is in a cluster, whether sentinel
     one primary, sentinels    sync    3 shard configuration   4, decided by 3          8 data ID
     cluster                   async   2 the cluster's vote    5 CLUSTER FAILOVER       7 confirmation
     cluster, sentinels        async   1 sentinels, or 2       5 CLUSTER FAILOVER       7 confirmation
-    cluster, sentinels        sync    3 shard configuration   5, decided by 3          8 data ID, and 7
+    any cluster               sync    3 shard configuration   5, decided by 3          8 data ID, and 7
 
 One rule says whom 1 and 2 may promote (trivet_wire/promotion.py), and the node checks each order of a sentinel against
 its own state (promotion.py). docs/specification/ has the exact rules under these letters, and docs/durability.md has
@@ -19,7 +19,7 @@ Elections. The old primary takes no part, so the writes that its successor lacks
 
     1. S     The sentinels' leader promotes a replica (trivet_sentinel/machine/election.py, copies.py, failover.py).
     2. C     A majority of the primaries votes for a replica (cluster/election.py, cluster/claims/).
-    3. V, P  The voting sentinels change the shard configuration, in place of 1 and 2 (server/synchronous/).
+    3. V, P  The voters change the shard configuration, in place of 1 and 2 (server/synchronous/).
 
 Handovers. The old primary pauses writes until its successor has them all, so none is lost. A primary that shuts down
 asks for one, and in a cluster so does one with a failed disk (handover.py).
