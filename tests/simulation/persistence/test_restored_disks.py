@@ -94,11 +94,8 @@ def test_an_accepted_loss_outlasts_a_crash_before_the_node_has_saved_its_version
     node.lose_power()
     roll_back()
     check_unserved(system, without=None)
-    system.ask(node, "FAILOVER", "ACCEPT-LOSS")
-    system.world.run_until(lambda: node.server.synchronous.voting.proposer.proposal, 1000, 0.01)
-    system.world.run_until(node.server.synchronous.may_ask_to_accept, 1000, 0.01)
     node.storage.write_error = errno.EIO
-    system.expect(node.server.synchronous.in_sync.is_member, "the vote")
+    demand(system, node, "FAILOVER", "ACCEPT-LOSS")
     system.world.run(10)
     assert node.server.synchronous.save_error
     node.kill()

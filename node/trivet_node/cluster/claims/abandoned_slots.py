@@ -17,12 +17,16 @@ successor also takes the slots of a predecessor that answers.
 With a ledger, a slot that moves atomically is never abandoned: the source keeps it until the members have the claim.
 """
 
+from typing import Final
+
 from trivet_node.cluster import sending, slot_ledger
 from trivet_node.cluster.claims.dead_claims import disown_replaced
 from trivet_node.cluster.epochs import EpochCause, may_take_epoch, take_epoch
 from trivet_node.cluster.nodes import FAIL, same_shard
 from trivet_node.cluster.slots import format_slots, slots_in
 from trivet_node.cluster.state import ClusterState
+
+_TAKE_BACK_MS: Final = 500
 
 
 def abandoned(state: ClusterState, staged: int) -> int:
@@ -74,10 +78,13 @@ def _left_to_predecessor(state: ClusterState) -> int:
 def awaits_predecessor(state: ClusterState) -> bool:
     """Return whether the replaced primary may yet announce a claim that a source would follow.
 
-    A source waits for its target until that has failed or ended. For as long, the successor needs its staged keys.
+    A source waits for its target until that has failed or ended, and then needs a moment to take its slots back. For as
+    long, the successor needs its staged keys.
     """
     former = state.nodes.get(state.predecessor_id)
-    return former is not None and former.is_primary() and former.flags & FAIL == 0 and not former.refuses_connections
+    if former is None or not former.is_primary() or former.refuses_connections:
+        return False
+    return former.flags & FAIL == 0 or state.now_ms - former.failed_since_ms < _TAKE_BACK_MS
 
 
 def has_asked_all(state: ClusterState, slots: int) -> bool:
