@@ -62,8 +62,10 @@ def test_the_keys_survive_if_the_stalled_target_returns_just_after_it_was_marked
     (source, _), (target, successor) = system.shards
     move_atomically(system, source, target, ABOUT_TO_CLAIM, target.pause)
     run_until_logged(system, successor, "marked FAIL")
-    source.pause()
+    system.world.cut([source], [successor, system.nodes[1]])
     system.world.run(300)
+    target.resume()
+    system.world.run(50)
     assert final_value(system) == b"moved"
 
 

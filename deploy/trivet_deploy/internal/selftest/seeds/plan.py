@@ -60,7 +60,6 @@ _WEIGHTS: Final[dict[Effect, tuple[int, int]]] = {
     faults.shard_power_failure: (1, 0),
     faults.lost_files: (3, 0),
     voters.lost_votes: (1, 0),
-    voters.new_voters: (1, 1),
     stored_files.zeros_at_the_end: (2, 1),
     stored_files.flipped_bit: (2, 0),
     stored_files.cut_end: (2, 0),
@@ -264,7 +263,8 @@ def plan_of(seed: int) -> SeedPlan:
         plan = draw(seed, random)
     if is_default:
         plan = attrs.evolve(plan, shape=attrs.evolve(plan.shape, mode="sync", appendfsync="always", settings={}))
-    for add in (_add_voters, _add_fsyncs, _add_sessions, _add_work, _add_absence, _add_clocks, _add_configuration):
+    plan = _add_voters(plan, Random(f"{seed} voters"))
+    for add in (_add_fsyncs, _add_sessions, _add_work, _add_absence, _add_clocks, _add_configuration):
         plan = add(plan, random)
     return attrs.evolve(plan, faults=tuple(sorted(plan.faults, key=lambda fault: (fault.step, fault.time_ms))))
 
@@ -276,7 +276,8 @@ def _add_voters(plan: SeedPlan, random: Random) -> SeedPlan:
     has_node_voters = random.random() < _NODE_VOTERS_CHANCE
     shape = attrs.evolve(shape, names_mode=not shape.replicas or random.random() < (0.3 if has_node_voters else 0.7))
     if not has_node_voters:
-        return attrs.evolve(plan, shape=shape)
+        loss = Fault(voters.new_voters, random.getrandbits(32), random.randrange(plan.duration_ms))
+        return attrs.evolve(plan, shape=shape, faults=(*plan.faults, loss) if random.random() < 0.1 else plan.faults)
     shards = shape.shards if shape.shards > 1 else random.choice((1, 1, 2, 3))
     shape = attrs.evolve(shape, shards=shards, sentinels=0, replicas=max(shape.replicas, 2 if shards == 1 else 1))
     changes = random.choices(_COME_AND_GO, k=random.choice((0, 1, 2, 3)))
