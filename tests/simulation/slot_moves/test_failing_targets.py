@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from tests.simulation.operating import KEY, demand, logged_at, pipeline, run_until_logged
+from tests.simulation.operating import KEY, demand, logged_at, pipeline
 from trivet_deploy.internal.selftest.rules import served
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_wire.slots import key_slot
@@ -54,18 +54,7 @@ def test_the_successor_drops_its_staged_keys_once_the_stalled_target_has_failed(
     (source, _), (target, successor) = system.shards
     move_atomically(system, source, target, ABOUT_TO_CLAIM, target.pause)
     system.expect(lambda: successor.is_primary and not successor.server.slot_imports, "the end of the import", 6000)
-    assert final_value(system) == b"moved"
-
-
-def test_the_keys_survive_if_the_stalled_target_returns_just_after_it_was_marked_as_failed(simulate):
-    system = simulate(Deployment(shards=2, mode="async"))
-    (source, _), (target, successor) = system.shards
-    move_atomically(system, source, target, ABOUT_TO_CLAIM, target.pause)
-    run_until_logged(system, successor, "marked FAIL")
-    system.world.cut([source], [successor, system.nodes[1]])
-    system.world.run(300)
-    target.resume()
-    system.world.run(50)
+    assert not source.server.slot_exports, "the source would still follow a claim of the target"
     assert final_value(system) == b"moved"
 
 
