@@ -87,7 +87,7 @@ INTERPRETED = [
         for name in ("driver", "effects", "facts", "handshake", "identity", "in_sync_set", "machine")
     ),
     *(f"node/trivet_node/server/synchronous/machine/{name}.py" for name in ("electorate", "suspicion", "vot*")),
-    *(f"node/trivet_node/server/synchronous/{name}.py" for name in ("bus", "mode", "own_votes", "role_waits")),
+    *(f"node/trivet_node/server/synchronous/{name}.py" for name in ("bus", "mode", "orders", "own_votes", "role_waits")),
     *(f"node/trivet_node/server/synchronous/{name}.py" for name in ("shard_claim", "state_file", "watch")),
     "sentinel/trivet_proxy/machine/primary.py",
 ]

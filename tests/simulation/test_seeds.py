@@ -136,7 +136,7 @@ def test_seeds_draw_each_shipped_configuration():
 
 
 def test_synchronous_seeds_run_with_derived_and_with_chosen_limits():
-    shapes = [plan.shape for plan in map(plan_of, range(200)) if plan.shape.mode == "sync"]
+    shapes = [plan.shape for plan in map(plan_of, range(300)) if plan.shape.mode == "sync" and plan.shape.sentinels]
     assert 0.3 < sum(shape.configuration.shape.derives_limits for shape in shapes) / len(shapes) < 0.7
 
 

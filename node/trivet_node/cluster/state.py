@@ -168,7 +168,7 @@ class ClusterState:
         self.table: SlotTable = SlotTable()
         self.key_moves: KeyMoves = KeyMoves()
         self.search: SearchTraffic = SearchTraffic()
-        # The RECORD messages that have arrived, each with the number of its link. server/synchronous/bus.py takes them.
+        # The RECORD messages that have arrived, each with the number of its link. server/synchronous/ takes them.
         self.record_inbox: deque[tuple[int, Message]] = deque()
         self.current_epoch: int = 0
         self.last_vote_epoch: int = 0

@@ -212,9 +212,9 @@ def may_have_joined(sentinel: Sentinel, group: Group, node: Node) -> bool:
 
 def gives_way_to(sentinel: Sentinel, group: Group, node: Node) -> bool:
     """Return whether the working primary would end its mode for FAILOVER to `node`, which cannot be a member."""
-    is_outsider = node.replication_mode != "sync" and node.role == "slave" and node.primary_link_up
+    is_asynchronous = node.replication_mode != "sync" and node.role == "slave" and node.primary_link_up
     may_end = not group.cluster and not group.primary.is_mode_chosen and has_working_primary(sentinel, group)
-    return is_outsider and may_end
+    return is_asynchronous and may_end
 
 
 def is_being_promoted(sentinel: Sentinel, group: Group, node: Node) -> bool:

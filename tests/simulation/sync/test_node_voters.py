@@ -196,6 +196,67 @@ def test_a_primary_that_has_lost_its_data_files_does_not_serve(system):
     assert increment(system, replica) == 2
 
 
+def test_a_crashed_voter_is_replaced_long_before_the_node_timeout(simulate):
+    system = simulate(attrs.evolve(SIX_NODES, settings={"cluster-node-timeout": 15_000}))
+    system.world.run(1500)
+    primary = system.nodes[0]
+    [voter] = [node for node in voting_nodes(system, primary) - {system.nodes[1]} if not node.is_primary]
+    voter.kill()
+    system.expect(lambda: voter not in voting_nodes(system, primary), "another voter", 5000)
+
+
+def test_a_restart_of_a_replica_that_cannot_be_a_member_does_not_begin_the_mode(simulate):
+    system = simulate(attrs.evolve(SIX_NODES, mode="async"), is_formed=False)
+    primary, replica = system.shards[0]
+    replica.settings["appendonly"] = "no"
+    system.defect = lambda _: ""
+    system.form()
+    run_until_info(system, system.shards[1][0], sync_members="2")
+    replica.kill()
+    system.world.run(8000)
+    assert system.info(primary)["replication_mode"] == "async"
+
+
+def test_a_primary_without_its_files_does_not_begin_a_second_configuration_without_its_sentinels(simulate):
+    system = simulate(attrs.evolve(SIX_NODES, sentinels=3, settings={"cluster-replica-no-failover": "no"}))
+    primary, replica = system.shards[0]
+    assert increment(system, primary) == 1
+    for server in system.servers:
+        server.kill()
+    for node in system.nodes:
+        node.storage.remove("nodes.conf.votes")
+    for name in ("appendonlydir", "appendonlydir-appendonly.aof.in-sync"):
+        primary.storage.remove(name)
+    for node in (primary, *system.nodes[2:]):
+        node.start()
+    system.world.run(10_000)
+    assert "may have the data of this shard" in system.info(primary)["sync_reason"]
+    system.heal()
+    system.wait_until_whole()
+    assert increment(system, replica) == 2
+
+
+@pytest.mark.parametrize("sentinels", [0, 3])
+def test_restored_members_do_not_replace_voters_that_are_only_late(simulate, sentinels):
+    settings = {"cluster-replica-no-failover": "no"}
+    system = simulate(attrs.evolve(SIX_NODES, sentinels=sentinels, settings=settings))
+    system.world.run(1500)
+    shard = system.shards[0]
+    voters = voting_nodes(system, shard[0])
+    roll_backs = [node.storage.snapshot() for node in shard]
+    assert increment(system, shard[0]) == 1
+    system.world.run(1500)
+    for server in system.servers:
+        server.kill()
+    for roll_back in roll_backs:
+        roll_back()
+    for node in system.nodes:
+        if node in shard or node not in voters:
+            node.start()
+    system.world.run(10_000)
+    assert not any(map(leads, shard))
+
+
 def test_all_nodes_lose_power_and_keep_their_roles(system):
     assert increment(system, system.nodes[0]) == 1
     for node in system.nodes:
@@ -231,7 +292,7 @@ def test_the_mode_ends_when_fewer_than_three_nodes_are_left(simulate):
     system.change_mode("async")
     system.wait_until_whole()
     system.world.run(6000)
-    assert logged_at(primary, "the cluster has only 2 of the 3 nodes that could vote")
+    assert logged_at(primary, "the cluster has fewer than 3 nodes")
     system.nodes[1].kill()
     assert increment(system, primary) == 1
 

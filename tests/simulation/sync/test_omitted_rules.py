@@ -13,7 +13,7 @@ from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.disk import SimulatedDisk
 from trivet_node.server import output
 from trivet_node.server.slot_migration import slot_ledger
-from trivet_node.server.synchronous import driver, handshake, output_commit
+from trivet_node.server.synchronous import driver, handshake, orders, output_commit
 from trivet_node.server.synchronous.machine import identity
 from trivet_node.server.synchronous.machine import machine as machine_module
 from trivet_node.server.synchronous.machine.acknowledgements import Acknowledgements, LocalMember
@@ -191,7 +191,7 @@ RULES = {
     "two phases": Rule(scenarios.two_majorities, Proposer, "_earlier_proposal", returning(None)),
     "save votes": Rule(scenarios.two_majorities_with_a_crash, state_file, "restore", forget_votes),
     "fixed voters": Rule(scenarios.two_majorities_with_a_lost_disk, proposer, "is_majority", count_new_sentinels),
-    "promote through the record": Rule(scenarios.promotion_of_a_removed_replica, driver, "promote", skip_record),
+    "promote through the record": Rule(scenarios.promotion_of_a_removed_replica, orders, "promote", skip_record),
     "members only, in a cluster": Rule(
         scenarios.election_among_the_nodes, InSyncSet, "is_member", returning(True), shape=cluster(3)
     ),

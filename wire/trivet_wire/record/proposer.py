@@ -5,10 +5,11 @@ adopt     If a quorum has promised, it asks them to accept the proposal with the
           if there is none, it sends its own.
 decide    If a quorum has accepted in this ballot, the version is decided. The node tells all voters.
 quorum    A majority of the voters of the decided version, together with one of its members. If the voters are gone, all
-          its members are a quorum too. Any two quorums share a voter or a member, which is all that Paxos needs.
+          its members are a quorum too. Any two of these share a voter or a member, which is all that Paxos needs.
           (Howard and others, "Flexible Paxos".)
 begin     Without members, the voters that the proposal names are a quorum if they all agree. So two nodes that know
-          different voters cannot both begin the mode, if they share one.
+          different sentinels cannot both begin the mode, if they share one. Nodes as voters also need most of their
+          cluster.
 add       A member accepts a proposal that adds a node before any voter does. So that node knows from the voters alone
           whether it has become a member, even if the primary has failed since.
 outcome   A proposal cannot be withdrawn and has no timeout: another node may complete it at any time, also after this
@@ -20,7 +21,7 @@ from collections.abc import Collection
 from random import Random
 from typing import Final
 
-from trivet_wire.record.messages import Ballot, Record, Report, Request, member_nodes, version_of
+from trivet_wire.record.messages import Ballot, Record, Report, Request, is_node, member_nodes, version_of
 
 RESEND_MS: Final = 250
 # After a higher ballot, the node leaves its proposer a random time to finish. The limit doubles with each defeat.
@@ -35,6 +36,7 @@ class Proposer:
         self.record = record
         # This node's proposal whose outcome is unknown.
         self.proposal: Record | None = None
+        self.nodes_majority = 0
         self._name = name
         self._random = random
         self._round = 0
@@ -120,7 +122,8 @@ class Proposer:
         assert self.proposal is not None
         has_majority, members = is_majority(self.record, self._agreed), self._agreed_members()
         if not member_nodes(self.record):
-            return has_majority or self._agreed.keys() >= set(self.proposal.voters)
+            needed = self.nodes_majority if any(map(is_node, self.proposal.voters)) else 0
+            return has_majority or (self._agreed.keys() >= set(self.proposal.voters) and len(self._agreed) >= needed)
         return (has_majority and bool(members)) or (lacks_voters and members == member_nodes(self.record))
 
     def _begin_phase(self, request: Request) -> None:

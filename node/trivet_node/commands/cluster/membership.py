@@ -16,6 +16,7 @@ from trivet_node.server.replication.replica import require_loaded
 from trivet_node.server.search.sharing import forget_entries
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import driver as synchronous
+from trivet_node.server.synchronous import orders
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
 from trivet_wire.addresses import BUS_PORT_OFFSET
@@ -62,7 +63,7 @@ def reset(server: Server, client: Client, arguments: list[bytes]) -> None:
     if state.myself.is_primary() and server.keyspace.size() != 0:
         raise CommandError(b"ERR CLUSTER RESET can't be called with master nodes containing keys")
     administration.reset(state, kind != b"soft", redirects=kind == b"redirect")
-    synchronous.leave_cluster(server)
+    orders.leave_cluster(server)
     commit(server)
     receipts.end_all(server)
     # The indexes belong to the cluster that this node leaves. Only that is propagated, not CLUSTER RESET.
@@ -94,8 +95,8 @@ def failover(server: Server, client: Client, arguments: list[bytes]) -> None:
     elif option != b"takeover":
         divergence.refuse_promotion(server)
     require_loaded(server)
-    synchronous.require_member(server)
-    if option and synchronous.promote(server, client):
+    orders.require_member(server)
+    if option and orders.promote(server, client):
         return
     if option == b"takeover":
         administration.take_over_shard(state, epoch, is_by_sentinel=is_by_sentinel)

@@ -17,6 +17,7 @@ from trivet_node.server.connections import shared_events
 from trivet_node.server.persistence import aof, aof_history
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
+from trivet_node.server.synchronous import orders
 from trivet_wire import errors
 from trivet_wire.config_text import to_bytes, to_text
 from trivet_wire.glob import glob_match
@@ -65,7 +66,7 @@ def set_(server: Server, client: Client, arguments: list[bytes]) -> None:
     if "notify_keyspace_events" in values:
         shared_events.note_config_set(server, client)
     if "replication_mode" in values:
-        synchronous.note_named_mode(server)
+        orders.note_named_mode(server)
     _warn_without_effect(server, rows)
     synchronous.advance(server)
     if "requirepass" in values:
@@ -162,7 +163,7 @@ def _sync_failure(server: Server, changed: list[str]) -> tuple[str, str] | None:
     if reason and "replication_mode" not in changed:
         reason += ". First set replication-mode async on all nodes of the shard"
     if not reason and "replication_mode" in changed and not machine.members():
-        reason = synchronous.missing_sentinels(server)
+        reason = orders.missing_sentinels(server)
     return (concerned[0], reason) if reason else None
 
 

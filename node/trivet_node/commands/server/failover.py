@@ -8,10 +8,10 @@ from trivet_node.commands.arguments import integer, option
 from trivet_node.replication.failover import Failover, is_at
 from trivet_node.replication.replicas import ONLINE
 from trivet_node.server.failover import recovery
-from trivet_node.server.failover.failover import abort, is_under_way, members_among_targets, outsiders, start
+from trivet_node.server.failover.failover import abort, asynchronous_targets, is_under_way, members_among_targets, start
 from trivet_node.server.replication.replica import require_loaded
 from trivet_node.server.state import Server
-from trivet_node.server.synchronous import driver as synchronous
+from trivet_node.server.synchronous import orders
 from trivet_wire import errors
 
 
@@ -19,7 +19,7 @@ def failover(server: Server, client: Client, arguments: list[bytes]) -> None:
     """FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]. Only in Trivet: FAILOVER ACCEPT-LOSS."""
     if len(arguments) == 2 and option(arguments[1]) == b"ACCEPT-LOSS":
         require_loaded(server)
-        synchronous.accept_loss(server)
+        orders.accept_loss(server)
         client.reply.ok()
         return
     if server.config.cluster_enabled:
@@ -80,7 +80,7 @@ def _check(server: Server, wanted: Failover) -> None:
         if targets[0].state != ONLINE:
             raise CommandError(b"ERR FAILOVER target replica is not online.")
     if server.synchronous.in_sync.members() and not (
-        members_among_targets(server, wanted) or outsiders(server, wanted)
+        members_among_targets(server, wanted) or asynchronous_targets(server, wanted)
     ):
         raise CommandError(
             b"ERR FAILOVER requires a target that is a member of the in-sync set. "

@@ -34,6 +34,7 @@ from trivet_node.server.replication.wait import AofWait, ReplicaWait, request_ac
 from trivet_node.server.scripting.running import gateway_of
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import driver as synchronous
+from trivet_node.server.synchronous import orders
 from trivet_node.server.synchronous.machine.in_sync_set import State
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
@@ -72,7 +73,7 @@ def _become_primary(server: Server, client: Client) -> None:
         promotion.check_order(server, client)
     client.order = b""
     require_loaded(server)
-    if synchronous.promote(server, client):
+    if orders.promote(server, client):
         return
     if server.role.is_replica:
         server.log.notice(f"This node becomes a primary, because of REPLICAOF NO ONE from '{_describe(client)}'")
@@ -89,7 +90,7 @@ def _become_replica(server: Server, client: Client, arguments: list[bytes]) -> N
         raise CommandError(b"ERR Invalid master port")
     host = arguments[1].decode(errors="surrogateescape")
     if server.synchronous.in_sync.state is State.LEADS:
-        synchronous.step_down(server, client, partial(_replicate, server, client, host, port))
+        orders.step_down(server, client, partial(_replicate, server, client, host, port))
     else:
         _replicate(server, client, host, port)
 

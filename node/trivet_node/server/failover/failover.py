@@ -82,7 +82,7 @@ def members_among_targets(server: Server, failover: Failover) -> list[Replica]:
     return [one for one in server.replication.replicas.connected if failover.is_target(one) and one.member in names]
 
 
-def outsiders(server: Server, failover: Failover) -> list[Replica]:
+def asynchronous_targets(server: Server, failover: Failover) -> list[Replica]:
     """Return the targets that cannot become members, such as Redis. A mode that no user has chosen ends for them."""
     online = [] if mode.is_chosen(server) else server.replication.replicas.in_state(ONLINE)
     return [one for one in online if failover.is_target(one) and one.listening_port and mode.why_no_member(one)]
@@ -107,15 +107,15 @@ def _invite_member(server: Server, failover: Failover) -> None:
             server.close_client(replica.client, CLOSE_AFTER_REPLY)
             server.reach(_INVITES)
             return
-    if not members and outsiders(server, failover):
-        _end_mode_for_outsider(server, failover, is_late)
+    if not members and asynchronous_targets(server, failover):
+        _end_mode_for_target(server, failover, is_late)
     elif is_late or not members:
         abort(server, "No member of the in-sync set has caught up")
 
 
-def _end_mode_for_outsider(server: Server, failover: Failover, is_late: bool) -> None:
+def _end_mode_for_target(server: Server, failover: Failover, is_late: bool) -> None:
     """Writes stay paused until the target has taken over, so the end of the mode loses none."""
-    for replica in outsiders(server, failover):
+    for replica in asynchronous_targets(server, failover):
         if (is_late and failover.is_forced) or (not is_late and is_synced(replica, server.replication.history.offset)):
             failover.host, failover.port, failover.is_due = replica.host(), replica.listening_port, True
             server.synchronous.give_way(server.monotonic_ms + _GIVES_WAY_MS)

@@ -20,8 +20,8 @@ it keeps this promise.
 
 The last two run in every burst, and are compiled. Code outside machine/ reads the state there, but never assigns to it.
 mode.py decides the mode of a node that names none, facts.py collects the input of a step, and timing.py says when one
-is due. role_waits.py lets commands wait for a vote, shard_claim.py gives a new primary the slots of its shard, and
-info.py has the fields of INFO.
+is due. orders.py carries out the commands of operators, and role_waits.py lets them wait for a vote. shard_claim.py
+gives a new primary the slots of its shard, and info.py has the fields of INFO.
 
 Other layers have these parts:
 

@@ -4,8 +4,8 @@ A node sends requests over the link that it has opened, and gets the reports bac
 
     its voters, and the other nodes of its shard      always, if the voters are nodes
     the nodes that it wants as voters                 on a primary, and while the shard has no members
-    all nodes                                         on a primary that begins the mode, and knows no configuration.
-                                                      Its shard may have one, which a lost state file has named
+    all nodes                                         on a primary that begins the mode. If it has lost its state file,
+                                                      it learns in this way that its shard has a configuration
 
 A node that has not answered for some time is absent, and so is not wanted as a voter.
 """
@@ -15,12 +15,13 @@ from typing import Final
 from trivet_node.cluster import messages, sending, versions
 from trivet_node.cluster.membership import connect
 from trivet_node.cluster.nodes import NEVER, NO_ADDRESS, ClusterNode, same_shard
-from trivet_node.cluster.options import ClusterOptions
+from trivet_node.cluster.options import IN_SYNC, ClusterOptions
 from trivet_node.cluster.state import ClusterState
 from trivet_node.config.in_sync import sync_conflict
 from trivet_node.server import cluster
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous.machine.electorate import Candidate, Rank, choose
+from trivet_wire.addresses import host_and_port
 from trivet_wire.places import HOST_ID, ZONE, place_of
 from trivet_wire.record.messages import VOTERS_MIN, Report, Request, encode, member_nodes, sentinel_id
 from trivet_wire.silence import NO_LIMIT_MS
@@ -43,8 +44,11 @@ def obstacle(server: Server) -> str:
     assert server.cluster is not None
     if server.config.cluster_replica_no_failover:
         return "cluster-replica-no-failover leaves failovers to sentinels"
-    count = len(server.cluster.state.other_nodes()) + 1
-    return "" if count >= VOTERS_MIN else f"the cluster has only {count} of the {VOTERS_MIN} nodes that could vote"
+    return "" if has_enough_nodes(server.cluster.state) else f"the cluster has fewer than {VOTERS_MIN} nodes"
+
+
+def has_enough_nodes(state: ClusterState) -> bool:
+    return 1 + len(state.other_nodes()) >= VOTERS_MIN
 
 
 def is_older(node: ClusterNode) -> bool:
@@ -54,43 +58,69 @@ def is_older(node: ClusterNode) -> bool:
 
 def ask_voters(server: Server, state: ClusterState, now_ms: int) -> list[int]:
     """Choose the nodes whose reports this node needs, and ask those that have sent none. Return their links."""
-    absences, voting = server.synchronous.absences, server.synchronous.voting
-    reporting = set(voting.links())
+    absences = server.synchronous.absences
     nodes = _needed_nodes(server, state, now_ms)
-    missing = [node for node in nodes if -node.link not in reporting]
+    missing = _without_report(server, nodes)
     absences.note_missing([node.id for node in missing], now_ms)
     for node in missing:
         if versions.understands(node, messages.RECORD) and absences.may_ask(node.id, now_ms):
-            voting.ask(-node.link)
+            server.synchronous.voting.ask(-node.link)
     return [-node.link for node in nodes if node.link]
 
 
+def _without_report(server: Server, nodes: list[ClusterNode]) -> list[ClusterNode]:
+    reporting = server.synchronous.voting.links()
+    return [node for node in nodes if not node.link or -node.link not in reporting]
+
+
 def _needed_nodes(server: Server, state: ClusterState, now_ms: int) -> list[ClusterNode]:
-    voting, mode, myself = server.synchronous.voting, server.config.replication_mode, state.myself
+    voting, myself = server.synchronous.voting, state.myself
     decided = voting.decided()
-    has_members = bool(member_nodes(decided))
     voting.want_nodes((), "")
-    if has_members and not (voting.has_node_voters() or voting.lacks_voters()):
-        return []
-    if not has_members and (mode == "async" or sync_conflict(server.config) or obstacle(server)):
+    if not _uses_bus(server, state):
         return []
     others = [node for node in state.other_nodes() if not is_older(node)]
     needed = {sentinel_id(name) for name in (decided.voters if decided is not None else ())}
-    if (myself.is_primary() or not has_members) and (voting.has_node_voters() or not obstacle(server)):
+    if _chooses_voters(server, state, [node for node in others if node.id in needed]):
         absent = server.synchronous.absences.absent(now_ms)
         present = [node for node in others if not node.is_failing() and node.id not in absent]
         wanted = choose(myself.shard_id, tuple(_candidate(state, node, needed) for node in (myself, *present)))
-        is_first = decided is None and myself.is_primary() and mode == "sync"
-        voting.want_nodes(wanted, _first_obstacle(server, state, present) if is_first else "")
-        needed |= {*wanted, *absent, *(node.id for node in others if is_first)}
+        begins = not member_nodes(decided) and myself.is_primary() and server.config.replication_mode == "sync"
+        voting.want_nodes(wanted, _first_obstacle(server, state, present) if begins else "", _majority(state))
+        needed |= {*wanted, *absent, *(node.id for node in others if begins)}
     return [node for node in others if node.id in needed or same_shard(node, myself)]
 
 
+def _uses_bus(server: Server, state: ClusterState) -> bool:
+    voting, mode = server.synchronous.voting, server.config.replication_mode
+    if member_nodes(voting.decided()):
+        return voting.has_node_voters() or voting.lacks_voters()
+    if mode == "async" or sync_conflict(server.config) or obstacle(server):
+        return False
+    return mode == "sync" or bool(state.shard_of(state.myself))
+
+
+def _chooses_voters(server: Server, state: ClusterState, voters: list[ClusterNode]) -> bool:
+    machine, voting = server.synchronous, server.synchronous.voting
+    if not member_nodes(voting.decided()):
+        return True
+    if not voting.has_node_voters():
+        return state.myself.is_primary() and not obstacle(server) and machine.has_compared()
+    # New voters lack the watermark. So after a start, this node waits for those that are only down.
+    return state.myself.is_primary() and (machine.has_compared() or not _without_report(server, voters))
+
+
+def _majority(state: ClusterState) -> int:
+    return (1 + len(state.other_nodes())) // 2 + 1
+
+
 def _first_obstacle(server: Server, state: ClusterState, present: list[ClusterNode]) -> str:
-    reporting = set(server.synchronous.voting.links())
-    count, total = 1 + sum(-node.link in reporting for node in present), 1 + len(state.other_nodes())
-    if count <= len(present) or 2 * count <= total:
-        return f"only {count} of {total} nodes have offered their vote"
+    if _without_report(server, present) or 1 + len(present) < _majority(state):
+        return "it needs the votes of most nodes, and of all that work"
+    members = [node for node in state.other_nodes() if IN_SYNC in node.metadata and same_shard(node, state.myself)]
+    for node in _without_report(server, members) if server.synchronous.voting.decided() is None else ():
+        address = host_and_port(node.host, node.port)
+        return f"{address} may have the data of this shard. If it is gone for good: CLUSTER FORGET {node.id}"
     return "the other nodes have not confirmed this primary" if state.unconfirmed_since_ms != NEVER else ""
 
 

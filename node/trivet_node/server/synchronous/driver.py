@@ -5,8 +5,6 @@ advance()          a setting or the role has changed
 receive_*()        a voter has reported, or another node asks for this node's vote
 tick()             time has passed
 report_watermark() the node ends
-promote()          a command wants this replica to be the primary
-accept_loss()      an operator wants that without a vote
 
 Each effect is complete before the next one begins: machine/machine.py explains their order. While the node loads data
 or runs a long script, the voting goes on, and all effects wait.
@@ -18,9 +16,7 @@ from typing import Final
 
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, CLOSING, IN_TRANSACTION, SENTINEL, SILENT, Client
 from trivet_node.cluster import slot_ledger, timeline
-from trivet_node.cluster.nodes import new_id
 from trivet_node.cluster.state import SAVE_DURABLY
-from trivet_node.command import CommandError
 from trivet_node.replication.member_messages import Farewell
 from trivet_node.replication.primary_link import HANDSHAKE
 from trivet_node.replication.role import Cause
@@ -53,7 +49,7 @@ from trivet_wire import errors
 from trivet_wire.addresses import host_and_port, parse_address
 from trivet_wire.host.steps import declare_step
 from trivet_wire.pushes import encode_message
-from trivet_wire.record.messages import PUSH, VOTERS_MIN, Record, Report, Request, encode, parse_report, parse_request
+from trivet_wire.record.messages import PUSH, Record, Report, Request, encode, parse_report, parse_request
 
 _ASKS_TO_ACCEPT: Final = declare_step("sync: a node asks a sentinel to accept its proposal")
 
@@ -114,8 +110,8 @@ def receive_from_bus(server: Server) -> None:
             server.log.warning(f"Ignoring a message of node {message.sender.id} about a shard configuration: {error}")
             continue
         if isinstance(content, Request):
-            silent_ms = bus.check_primary(server, message.sender.primary_id, now_ms) if content.misses_primary else 0
-            own_votes.receive(server, link, message.payload[0].decode(errors="replace"), content, silent_ms)
+            shard_id = message.payload[0].decode(errors="replace")
+            own_votes.receive(server, link, shard_id, content, message.sender.primary_id)
         else:
             server.synchronous.receive(-link, content, now_ms)
         has_reports |= link > 0 or message.sender.shard_id == facts.shard_id(server)
@@ -164,66 +160,6 @@ def report_watermark(server: Server) -> None:
         _push_requests(server)
 
 
-def promote(server: Server, client: Client) -> bool:
-    """Ask the voters for the primary's role, and reply. Return False if the mode is off. Raises CommandError."""
-    in_sync = server.synchronous.in_sync
-    advance(server)
-    if not in_sync.members():
-        return False
-    require_member(server)
-    _require_disk(server)
-    in_sync.request_promotion()
-    advance(server)
-
-    def has_won() -> bool:
-        return server.role.is_primary and in_sync.state is not State.PROMOTING
-
-    if has_won() or not role_waits.may_wait(server, client):
-        client.reply.ok()
-    else:
-        role_waits.wait(server, client, has_won, client.reply.ok)
-    return True
-
-
-def accept_loss(server: Server) -> None:
-    """Make this node the primary and the only member, without a vote. Raises CommandError."""
-    advance(server)
-    if not server.synchronous.in_sync.members():
-        raise CommandError(b"ERR FAILOVER ACCEPT-LOSS needs a shard with synchronous replication.")
-    if not server.config.appendonly:
-        raise CommandError(b"ERR The shard replicates synchronously, which needs 'appendonly yes'")
-    _require_disk(server)
-    server.synchronous.accept_loss()
-    advance(server)
-
-
-def _require_disk(server: Server) -> None:
-    if server.role.is_replica and (reason := full_disk.disk_error(server)):
-        # This node could not lead, and without its answers the primary could not even serve reads.
-        raise CommandError(f"MISCONF This node cannot write its files: {reason}".encode())
-
-
-def step_down(server: Server, client: Client, become_replica: Callable[[], None]) -> None:
-    """End the mode of this serving primary, and then call `become_replica`, which replies. Raises CommandError."""
-    if mode.is_chosen(server) or not role_waits.may_wait(server, client):
-        raise CommandError(b"ERR This node is the primary of an in-sync set. Use FAILOVER, or replication-mode async")
-    in_sync = server.synchronous.in_sync
-    server.synchronous.give_way(facts.now_ms(server) + role_waits.WAIT_MS)
-    role_waits.wait(server, client, lambda: in_sync.state is not State.LEADS, become_replica)
-    server.tick_soon()
-
-
-def leave_cluster(server: Server) -> None:
-    """Call this after CLUSTER RESET."""
-    assert server.cluster is not None
-    if server.synchronous.voting.has_node_voters():
-        # Its voters are no nodes of its cluster any more, so it must begin another shard.
-        state = server.cluster.state
-        state.myself.shard_id = new_id(state.random)
-    own_votes.reset(server)
-    server.tick_soon()
-
-
 def receive_farewell(server: Server, farewell: Farewell) -> None:
     """Handle the last message of the primary at the other end of the link, which has stopped serving."""
     in_sync = server.synchronous.in_sync
@@ -234,20 +170,6 @@ def receive_farewell(server: Server, farewell: Farewell) -> None:
         if farewell is Farewell.HANDS_OVER and in_sync.may_acknowledge():
             in_sync.request_promotion()
         advance(server)
-
-
-def require_member(server: Server) -> None:
-    """Raise CommandError if the shard has an in-sync set without this node."""
-    in_sync = server.synchronous.in_sync
-    if in_sync.members() and not in_sync.is_member():
-        server.synchronous.voting.learn_addition()
-        advance(server)
-    if in_sync.members() and not in_sync.is_member():
-        raise CommandError(
-            b"ERR This node is no member of the in-sync set, and may lack acknowledged writes. "
-            b"While its primary works, wait until INFO shows sync_is_member:1. "
-            b"If all members have lost their data, FAILOVER ACCEPT-LOSS replaces the data of the whole shard by its own"
-        )
 
 
 def leave_former_primary(server: Server, former: Record | None) -> bool:
@@ -270,26 +192,11 @@ def follow_configured_primary(server: Server, address: str) -> None:
         _follow(server, address)
 
 
-def missing_sentinels(server: Server) -> str:
-    """Return why this primary cannot switch the mode on; empty if it can, and on nodes that sentinels need not know."""
-    _observe_voters(server)
-    count = len(server.synchronous.voting.sentinels())
-    may_nodes_vote = server.cluster is not None and not bus.obstacle(server)
-    if count >= VOTERS_MIN or may_nodes_vote or server.role.is_replica or facts.lacks_slots(server):
-        return ""
-    return f"synchronous replication needs {VOTERS_MIN} sentinels of Trivet, and {count} monitor this node"
-
-
 def check_invariants(server: Server) -> None:
     """Raise AssertionError if a rule is broken. This holds between any two bursts."""
     server.held_replies.check_invariants()
     if server.checks & (CHECK_LOADING | CHECK_BUSY) == 0:
         _assert_rules(server)
-
-
-def note_named_mode(server: Server) -> None:
-    """Call this when the user has set `replication-mode`: the node no longer follows its shard's mode."""
-    server.synchronous.adopt_mode(False)
 
 
 def _assert_rules(server: Server) -> None:
@@ -344,9 +251,7 @@ def _push_requests(server: Server) -> bool:
                 continue
             elif link == OWN_LINK:
                 primary_id = "" if server.cluster is None else server.cluster.state.myself.primary_id
-                is_alert = request.misses_primary and server.cluster is not None
-                silent_ms = bus.check_primary(server, primary_id, now_ms) if is_alert else 0
-                own_votes.receive(server, OWN_LINK, shard_id, request, silent_ms)
+                own_votes.receive(server, OWN_LINK, shard_id, request, primary_id)
             else:
                 bus.send(server, -link, shard_id, request)
             if request.proposal is not None and link != OWN_LINK:
@@ -418,7 +323,7 @@ def _take_role(server: Server, leads: bool, has_members: bool) -> None:
     elif leads and server.role.is_replica:
         roles.become_primary(server, Cause.RECORD)
         if failover.is_under_way(server):
-            # This node has stepped down while the sentinels voted on its first configuration.
+            # This node has stepped down while the voters decided its first configuration.
             failover.abort(server, "Synchronous replication has begun with this node as the primary")
         _store_role(server)
     else:
@@ -471,7 +376,7 @@ def _repeat_handshakes(server: Server) -> None:
 
 
 def _abort_handover(server: Server) -> None:
-    failover.abort(server, "The sentinels have not recorded the target as the primary")
+    failover.abort(server, "The voters have not recorded the target as the primary")
     server.synchronous.observe(facts.collect(server))
 
 

@@ -20,12 +20,12 @@ from trivet_node.server.state import Server
 from trivet_node.server.synchronous import bus
 from trivet_wire.addresses import host_and_port
 from trivet_wire.pushes import HELLO_CHANNEL
-from trivet_wire.record.messages import VOTERS_MIN
 
 # An obstacle is logged when it has lasted for this time. Most end sooner, while the servers find each other.
 _LOGGED_AFTER_MS: Final = 5000
 _CONNECTION_PREFIX: Final = b"sentinel-"
 _SHORT_ID_LENGTH: Final = 8
+_NO_REPLICA: Final = "this primary has no replica"
 
 
 def adopt(server: Server, now_ms: int) -> None:
@@ -41,8 +41,8 @@ def adopt(server: Server, now_ms: int) -> None:
     config.replication_mode = "sync" if is_on else ""
     if is_on and may_begin:
         obstacle = machine.first_obstacle
-    has_data = server.cluster is None or server.cluster.state.myself.is_voter()
-    if machine.note_obstacle(obstacle if has_data else "", now_ms, _LOGGED_AFTER_MS):
+    has_slots = server.cluster is None or server.cluster.state.myself.is_voter()
+    if machine.note_obstacle(obstacle if has_slots else "", now_ms, _LOGGED_AFTER_MS):
         server.log.warning(f"Replication is asynchronous, so a failover can lose acknowledged writes: {obstacle}")
 
 
@@ -58,7 +58,7 @@ def gives_way(server: Server, now_ms: int) -> bool:
     if server.role.is_replica or not machine.is_mode_adopted or machine.is_shard_mode_chosen:
         return False
     if server.cluster is not None and voting.has_node_voters():
-        return len(server.cluster.state.other_nodes()) + 1 < VOTERS_MIN
+        return not bus.has_enough_nodes(server.cluster.state)
     return now_ms < machine.gives_way_until_ms or (voting.lacks_voters_for_long() and _other_sentinels(server) != 0)
 
 
@@ -93,12 +93,17 @@ def _obstacle_of_nodes(server: Server) -> str:
     for replica in replicas:
         if reason := why_no_member(replica) if replica.state == ONLINE else "is copying the data":
             return f"the replica {replica.name()} {reason}"
-    others = [] if server.cluster is None else server.cluster.state.other_nodes()
-    for node in filter(bus.is_older, others):
+    if server.cluster is None:
+        return "" if replicas else _NO_REPLICA
+    state = server.cluster.state
+    for node in filter(bus.is_older, state.other_nodes()):
         return f"the node {host_and_port(node.host, node.port)} is Trivet 0.11"
+    known = state.replicas_of(state.myself)
+    if len(replicas) < sum(not node.is_failing() for node in known):
+        return "a replica is not connected"
     # In a synchronous cluster, slots must not move to a shard that keeps no ledger.
-    follows_cluster = server.synchronous.voting.decided() is None and any(IN_SYNC in one.metadata for one in others)
-    return "" if replicas or follows_cluster else "this primary has no replica"
+    is_new = not known and server.synchronous.voting.decided() is None
+    return "" if replicas or (is_new and any(IN_SYNC in one.metadata for one in state.other_nodes())) else _NO_REPLICA
 
 
 def _obstacle_of_voters(server: Server, now_ms: int) -> str:

@@ -17,7 +17,7 @@ _SAVED: Final = declare_step("shard configuration: a node has saved its votes")
 
 
 def load(server: Server) -> None:
-    """Read the file. A node that cannot do so votes under a new name, so it breaks no promise of the former one."""
+    """Read the file. A node that cannot do so votes under a new name, so shards no longer count it as their voter."""
     try:
         if text := server.drivers.votes.load():
             server.synchronous.voter.restore(text)
@@ -25,9 +25,11 @@ def load(server: Server) -> None:
         server.log.warning(f"Cannot read the file with this node's votes: {error}. Going on as a new voter")
 
 
-def receive(server: Server, link: int, shard_id: str, request: Request, silent_ms: int = 0) -> None:
-    """Take a request, and answer it as far as that needs no save. `silent_ms` is the answer to an alert."""
-    server.synchronous.voter.receive(link, shard_id, request, _own_id(server), facts.now_ms(server))
+def receive(server: Server, link: int, shard_id: str, request: Request, primary_id: str = "") -> None:
+    """Take a request, and answer it as far as that needs no save. `primary_id` is the sender's primary in a cluster."""
+    now_ms = facts.now_ms(server)
+    silent_ms = bus.check_primary(server, primary_id, now_ms) if request.misses_primary and primary_id else 0
+    server.synchronous.voter.receive(link, shard_id, request, _own_id(server), now_ms)
     _report(server, {link: silent_ms})
 
 

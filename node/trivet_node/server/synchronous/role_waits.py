@@ -1,4 +1,4 @@
-"""Commands that change a role at once in Redis, and need a vote here. Their reply waits for its outcome."""
+"""Clients whose command changes a role at once in Redis, and needs a vote here. The reply waits for its outcome."""
 
 from collections.abc import Callable
 from typing import Final
@@ -8,32 +8,27 @@ from trivet_node.clients.client import IN_TRANSACTION, Client
 from trivet_node.server.state import Server
 
 WAIT_MS: Final = 3000
-_NO_MAJORITY: Final = (
-    b"ERR The voters of this shard have not agreed yet, and this node keeps asking them. If most of them are gone for "
-    b"good, FAILOVER ACCEPT-LOSS makes this node the only member, and loses what another primary has acknowledged since"
-)
 
 
 class RoleWait(Wait):
-    """`finish` appends the reply."""
+    """`finish` appends the reply when the vote `is_over`. Otherwise the client gets `late_error` after WAIT_MS."""
 
-    def __init__(self, client: Client, until_ms: int, is_over: Callable[[], bool], finish: Callable[[], None]) -> None:
-        super().__init__(client, until_ms)
+    def __init__(
+        self, server: Server, client: Client, is_over: Callable[[], bool], finish: Callable[[], None], late_error: bytes
+    ) -> None:
+        super().__init__(client, server.monotonic_ms + WAIT_MS)
         self.can_be_unblocked = False
         self.is_over = is_over
         self.finish = finish
+        self._late_error = late_error
 
     def time_out(self) -> None:
-        self.client.reply.error(_NO_MAJORITY)
+        self.client.reply.error(self._late_error)
 
 
 def may_wait(server: Server, client: Client) -> bool:
     """A sentinel needs its connection for its vote, and checks the outcome itself."""
     return not client.is_sentinel() and client.flags & IN_TRANSACTION == 0 and server.call_depth <= 1
-
-
-def wait(server: Server, client: Client, is_over: Callable[[], bool], finish: Callable[[], None]) -> None:
-    server.blocking.block(RoleWait(client, server.monotonic_ms + WAIT_MS, is_over, finish))
 
 
 def end_waits(server: Server) -> None:

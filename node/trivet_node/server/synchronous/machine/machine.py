@@ -6,15 +6,15 @@ carries out effects(). Their order protects acknowledged writes. In the examples
 1. Fence. If B acknowledged a write of A after it has learned of another primary, A would reply to its client, and the
    new primary would lack the write.
 2. Save. If B proposed itself and forgot that in a restart, it would acknowledge A's writes again, although the
-   sentinels may have made B the primary. The save runs in the background. Until its end, B asks no voter to accept a
+   voters may have made B the primary. The save runs in the background. Until its end, B asks no voter to accept a
    proposal, and does not begin to serve.
 3. Change the role. A replaced A closes its held replies before it follows B. They may concern writes that B lacks, and
    that A is about to drop.
 4. Sync to disk. Before A proposes to go on without B, its disk has all data. Otherwise a power failure of A would lose
    writes that were safe only because B had them.
-5. Decide on replies. A waits for a new member before it proposes that member. The sentinels may accept the proposal
+5. Decide on replies. A waits for a new member before it proposes that member. The voters may accept the proposal
    without A hearing of it, and may then promote that member.
-6. Propose. This comes last, because a proposal cannot be taken back once a sentinel was asked to accept it.
+6. Propose. This comes last, because a proposal cannot be taken back once a voter was asked to accept it.
 
 effects() is a generator: the driver finishes an effect, and reports the outcome, before the next one is decided.
 (etcd raft, doc.go: Step and Ready.)
@@ -170,6 +170,9 @@ class SyncMachine:
         if record is not None and (self.voting.has_majority(as_primary=record.primary == myself) or self._may_end()):
             self._start = None
         return warning
+
+    def has_compared(self) -> bool:
+        return self._start is None
 
     def _may_end(self) -> bool:
         """Return whether the members can end the mode without the voters, and this primary is told to end it."""
@@ -490,7 +493,7 @@ class SyncMachine:
             node.peers,
             has_granted_lease=node.now_ms < self._leases_end_ms(),
             has_voters=voting.has_majority() or self._may_end(),
-            has_compared=self._start is None,
+            has_compared=self.has_compared(),
             may_take_over=node.may_take_over,
             first=voting.first(in_sync.myself, self._random, node.now_ms)
             if is_first and not self.first_obstacle

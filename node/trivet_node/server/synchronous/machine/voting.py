@@ -79,8 +79,10 @@ class Voting:
             self._lost_since_ms = now_ms
         self._lost_ms = 0 if self._lost_since_ms is None else now_ms - self._lost_since_ms
 
-    def want_nodes(self, node_ids: tuple[str, ...], obstacle: str) -> None:
+    def want_nodes(self, node_ids: tuple[str, ...], obstacle: str, majority: int = 0) -> None:
+        """`majority` is that of all nodes of the cluster."""
         self._wanted_nodes, self._nodes_obstacle = node_ids, obstacle
+        self.proposer.nodes_majority = majority or self.proposer.nodes_majority
 
     def wants_nodes(self) -> bool:
         return bool(self._wanted_nodes)
@@ -153,9 +155,9 @@ class Voting:
     def take_pushes(self, now_ms: int, may_ask_to_accept: bool = True) -> list[Push]:
         """Return the requests that are due. Call this after all other calls, and as time passes."""
         proposal = self.proposer.proposal
-        if proposal is not None and self._needs_first_voters() and (voters := self._first_voters(now_ms)):
+        if proposal is not None and self._needs_first_voters() and not self.first_obstacle(now_ms):
             # Such a version needs all its voters, so it must not name one that has left.
-            self.proposer.propose(attrs.evolve(proposal, voters=voters))
+            self.proposer.propose(attrs.evolve(proposal, voters=self._first_voters(now_ms)))
         request = self.proposer.due_request(now_ms) if may_ask_to_accept or not self.proposer.has_promises() else None
         if request is not None:
             members = member_nodes(self.decided()) if self.proposer.is_for_members() else None
@@ -264,7 +266,7 @@ class Voting:
         return self.decided() is None or (self.lacks_voters() and not member_nodes(self.decided()))
 
     def _first_voters(self, now_ms: int) -> tuple[str, ...]:
-        return self._node_voters() if self.sentinels_obstacle(now_ms) else _names(self.sentinels())
+        return tuple(sorted(self._node_voters())) if self.sentinels_obstacle(now_ms) else _names(self.sentinels())
 
     def _node_voters(self) -> tuple[str, ...]:
         """Return the names of the wanted nodes, the best first; none until they have all reported."""
