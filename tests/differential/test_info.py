@@ -18,7 +18,7 @@ _OURS: Final = {
     *("used_memory_interpreter", "used_memory_rss_peak", "mem_tracking_table", "mem_slot_imports"),
     "trivet_tuned",
     *("trivet_version", "trivet_build", "expired_subkeys", "total_blocking_keys", "replication_mode"),
-    "replication_mode_named",
+    *("replication_mode_named", "sync_reason"),
     *("client_output_buffer_limit_disconnections", "client_query_buffer_limit_disconnections", "evicted_scripts"),
     *("total_sentinel_hellos", "keeps_files", "copy_state", "started_empty", "replaced_file", "replaced_files"),
     *("last_write_offset", "has_last_write", "last_switch"),

@@ -130,6 +130,22 @@ def test_a_cluster_is_upgraded_under_writes(release, tmp_path):
             assert not any("Traceback" in server.log() for server in (*nodes, *sentinels))
 
 
+@pytest.mark.release
+@pytest.mark.parametrize("sentinel_count", [0, 3])
+def test_a_cluster_that_names_no_mode_is_synchronous_after_its_upgrade(release, tmp_path, sentinel_count):
+    lines = ("appendonly yes", f"cluster-replica-no-failover {'yes' if sentinel_count else 'no'}")
+    with cluster_of(release, tmp_path, 3, 1, *lines) as nodes, Counters(nodes[0].port).counting() as counters:
+        line = f"sentinel monitor-cluster shop {HOST} {nodes[0].port} 2"
+        with running(*[server_of(release, "sentinel", tmp_path, line) for _ in range(sentinel_count)]) as sentinels:
+            assert {info(node)["replication_mode"] for node in nodes} == {"async"}
+            shards = list(zip(nodes[:3], nodes[3:], strict=True))
+            upgrade_in_order(sentinels, shards, lambda old, new: fail_over(new, old), counters.wait_for_writes)
+            wait_until(lambda: all(info(node).get("sync_members") == "2" for node in nodes), TIMEOUT_S, "2 members")
+            counters.wait_for_writes()
+            assert {info(node)["sync_voter_kind"] for node in nodes} == {"sentinels" if sentinels else "nodes"}
+            assert not any("Traceback" in server.log() for server in (*nodes, *sentinels))
+
+
 @pytest.mark.long
 def test_the_members_of_a_synchronous_shard_have_different_releases(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1, "appendonly yes") as (old, new):

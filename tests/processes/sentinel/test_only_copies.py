@@ -22,6 +22,7 @@ PATIENCE_S = 40
 A, B = "{b}", "{c}"
 FILES = ("--appendonly", "yes", "--appendfsync", "always", "--enable-debug-command", "yes")
 CLUSTER = ("--cluster-enabled", "yes", "--cluster-replica-no-failover", "yes", "--cluster-node-timeout", "3000")
+ASYNC = ("--replication-mode", "async")
 # A replica that a sentinel may promote after a delay is promoted at once.
 SENTINEL_OPTIONS = ("down-after-milliseconds g 1500", "outdated-replica-delay g 1")
 
@@ -34,7 +35,9 @@ class Store:
         self.nodes, self.sentinels = [], []
 
     def add_node(self, *options, port=None):
-        self.nodes.append(self.stack.enter_context(start_trivet_node(self.directory, *FILES, *options, port=port)))
+        self.nodes.append(
+            self.stack.enter_context(start_trivet_node(self.directory, *FILES, *ASYNC, *options, port=port))
+        )
         return self.nodes[-1]
 
     def as_cluster(self, options_of=lambda *_: ()):
