@@ -79,7 +79,8 @@ def _change_voters(sentinel: Sentinel, groups: list[Group], action: str, ids: li
             changes.append((group, present, wanted))
     if not changes and action == "reset":
         raise voters.Refused("A majority of the voters is available: use REPLACE")
-    if not changes:
+    # With `replace-lost-voters`, the sentinels are often quicker than the operator.
+    if not changes and action != "replace":
         raise voters.Refused("That sentinel is a voter already" if new_id else "That sentinel is not a voter")
     for change in changes:
         (voters.reset if action == "reset" else voters.request)(sentinel, *change)

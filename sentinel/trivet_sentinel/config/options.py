@@ -99,11 +99,14 @@ def _number_row(
     return SettingRow(name, field, 1, assign, written)
 
 
-def _flag_row(name: str, field: str) -> SettingRow:
+def _flag_row(name: str, field: str, *, default: bool) -> SettingRow:
     def assign(settings: Settings, values: list[str]) -> None:
         setattr(settings, field, yes_or_no(values[0]))
 
-    return SettingRow(name, field, 1, assign, lambda settings: ["yes"] if getattr(settings, field) else [])
+    def written(settings: Settings) -> list[str]:
+        return [] if getattr(settings, field) == default else ["no" if default else "yes"]
+
+    return SettingRow(name, field, 1, assign, written)
 
 
 def _text_row(name: str, field: str) -> SettingRow:
@@ -126,7 +129,7 @@ SETTING_ROWS: Final = (
     _number_row("master-reboot-down-after-period", "reboot_down_after_ms", 0, natural_number),
     _number_row("forget-replicas-after", "forget_replicas_after_ms", 0, natural_number),
     _number_row("forget-sentinels-after", "forget_sentinels_after_ms", 0, natural_number),
-    _flag_row("replace-lost-voters", "replaces_lost_voters"),
+    _flag_row("replace-lost-voters", "replaces_lost_voters", default=True),
     _text_row("notification-script", "notification_script"),
     _text_row("client-reconfig-script", "client_reconfig_script"),
     _text_row("auth-pass", "auth_pass"),

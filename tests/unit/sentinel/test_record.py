@@ -10,6 +10,7 @@ import pytest
 from tests.support.sentinel_harness import MY_ID, OTHER_ID, PRIMARY, REPLICA, SECOND_REPLICA, THIRD_ID, SentinelHarness
 from trivet_sentinel.config import state_file
 from trivet_sentinel.config.loading import load
+from trivet_sentinel.config.options import written_settings
 from trivet_sentinel.config.process_options import ConfigError
 from trivet_sentinel.machine import record
 from trivet_sentinel.machine.events import Effect, Received, SaveState, Transmit
@@ -256,9 +257,23 @@ def test_bad_changes_of_voters_are_refused(harness: SentinelHarness, words: tupl
     assert (harness.group.wanted_voters, decided(harness).version) == ((), 2)
 
 
+def test_a_replacement_that_has_happened_already_is_no_error(harness: SentinelHarness) -> None:
+    assert harness.command("SENTINEL", "VOTERS", "m", "REPLACE", "former", OTHER_ID) == "OK"
+    assert (harness.group.wanted_voters, decided(harness).version) == ((), 2)
+
+
 def test_voters_change_one_at_a_time(harness: SentinelHarness) -> None:
     assert harness.command("SENTINEL", "VOTERS", "m", "ADD", FOURTH_ID) == "OK"
     assert "not decided yet" in str(harness.command("SENTINEL", "VOTERS", "m", "REPLACE", OTHER_ID, FOURTH_ID))
     wanted = parse_report(harness.sent(harness.group.primary.link, "REPLCONF")[-1][2]).wanted_voters
     push(harness, Request(attrs.evolve(decided(harness), version=3, voters=wanted)))
     assert harness.command("SENTINEL", "VOTERS", "m", "REMOVE", OTHER_ID) == "OK"
+
+
+@pytest.mark.parametrize(("value", "lines"), [("yes", []), ("no", [["replace-lost-voters", "no"]])])
+def test_the_file_has_replace_lost_voters_only_if_it_is_off(
+    harness: SentinelHarness, value: str, lines: list[list[str]]
+) -> None:
+    """Redis refuses a file with this line."""
+    assert harness.command("SENTINEL", "SET", "m", "replace-lost-voters", value) == "OK"
+    assert [words for words in written_settings(harness.group.settings) if "replace-lost-voters" in words] == lines
