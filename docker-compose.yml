@@ -138,7 +138,7 @@ services:
   sentinel-1:
     <<: *server
     command: >-
-      sentinel /data/sentinel.conf --sentinel announce-ip sentinel-1 --sentinel replace-lost-voters trivet yes
+      sentinel /data/sentinel.conf --sentinel announce-ip sentinel-1
       --external-port 36379 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${SENTINEL_1_PORT:-26379}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${SENTINEL_1_PORT:-26379}:36379"]
     volumes: ["sentinel-1:/data"]
@@ -146,7 +146,7 @@ services:
   sentinel-2:
     <<: *server
     command: >-
-      sentinel /data/sentinel.conf --sentinel announce-ip sentinel-2 --sentinel replace-lost-voters trivet yes
+      sentinel /data/sentinel.conf --sentinel announce-ip sentinel-2
       --external-port 36379 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${SENTINEL_2_PORT:-26380}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${SENTINEL_2_PORT:-26380}:36379"]
     volumes: ["sentinel-2:/data"]
@@ -154,7 +154,7 @@ services:
   sentinel-3:
     <<: *server
     command: >-
-      sentinel /data/sentinel.conf --sentinel announce-ip sentinel-3 --sentinel replace-lost-voters trivet yes
+      sentinel /data/sentinel.conf --sentinel announce-ip sentinel-3
       --external-port 36379 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${SENTINEL_3_PORT:-26381}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${SENTINEL_3_PORT:-26381}:36379"]
     volumes: ["sentinel-3:/data"]

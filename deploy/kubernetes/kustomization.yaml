@@ -1,4 +1,4 @@
-# A cluster of six nodes in Kubernetes: `kubectl apply -k deploy/kubernetes`. docs/kubernetes.md explains it.
+# A cluster of six nodes with synchronous replication: `kubectl apply -k deploy/kubernetes`. docs/kubernetes.md explains it.
 # No pod starts before the secret `trivet` has a `password`.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization

@@ -24,6 +24,10 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: trivet, app.kubernetes.io/component: metrics}
     spec:
+      # By default, the metrics would stay on a lost host for five minutes, just when the alerts need them.
+      tolerations:
+        - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 0}
+        - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 0}
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000

@@ -78,7 +78,7 @@ spec:
           image: trivet
           # With the tag `latest`, the default would be to pull it always.
           imagePullPolicy: IfNotPresent
-          # There are no sentinels here: the primaries vote.
+          # There are no sentinels here: the nodes vote, and `trivet form` stores synchronous replication.
           args:
             - node
             - /data/node.conf

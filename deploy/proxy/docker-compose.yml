@@ -81,19 +81,19 @@ services:
 
   sentinel-1:
     <<: *server
-    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-1 --sentinel replace-lost-voters trivet yes
+    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-1
     volumes: ["sentinel-1:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro,z"]
     depends_on: [node-2]
 
   sentinel-2:
     <<: *server
-    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-2 --sentinel replace-lost-voters trivet yes
+    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-2
     volumes: ["sentinel-2:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro,z"]
     depends_on: [node-2]
 
   sentinel-3:
     <<: *server
-    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-3 --sentinel replace-lost-voters trivet yes
+    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-3
     volumes: ["sentinel-3:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro,z"]
     depends_on: [node-2]
 

@@ -12,7 +12,6 @@ from tests.releases.versions import CHECKOUT
 from tests.support.processes import HOST, saved_watermark, wait_until
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.folders import config_path
-from trivet_deploy.servers.launcher.sync_files import state_paths
 from trivet_deploy.servers.supervisor.processes import kill_all
 from trivet_wire.addresses import Address
 from trivet_wire.host.disk import temporary_path
@@ -60,7 +59,7 @@ def test_a_replica_that_is_meant_to_be_no_member_keeps_no_command_from_ending(si
     site.trivet("kill", replica.name)
     site.call(primary(site), "SET", "key", "written without the replica")
     shutil.rmtree(site.folder / replica.name / "appendonlydir")
-    (state,) = state_paths(site.folder, replica)
+    (state,) = (site.folder / replica.name).glob("*.in-sync")
     state.unlink()
     with config_path(site.folder, replica).open("a") as file:
         file.write("replication-mode async\nappendonly no\n")
@@ -135,11 +134,34 @@ def test_up_starts_after_the_loss_of_the_sentinels_folders(site, layout, count):
     crash(site)
     for sentinel in site.plan.sentinels[:count]:
         shutil.rmtree(site.folder / sentinel.name)
-    assert "were lost" in site.up()
+    site.up()
     assert (primary(site), site.call(other, "GET", "key")) == (other, b"kept")
     site.trivet("kill", site.plan.nodes[1].name)
     wait_until(lambda: site.call(first.address, "ROLE")[0] == b"master", TIMEOUT_S, "the new voters decide")
     assert site.call(first.address, "GET", "key") == b"kept"
+
+
+def test_a_cluster_without_sentinels_is_durable_while_three_nodes_can_vote(site):
+    assert "no failover loses" in site.up("--port", 0, "--primaries=1", "--replicas=2", "--sentinels=0")
+    site.call(primary(site), "SET", "key", "kept")
+    site.trivet("down")
+    site.up("--port", 0)
+    site.trivet("cluster", "replication", "async")
+    site.trivet("cluster", "replication", "sync")
+    assert durability(site) == {("sync", "always", "3")}
+    check = ("cluster", "check", "--ignore=one-host")
+    wait_until(lambda: "no problems" in site.trivet(*check, status=None), TIMEOUT_S, "the check passes")
+    leaver = next(node.address for node in site.plan.nodes if node.address != primary(site))
+    assert "can lose" in site.trivet("cluster", "remove-node", leaver, primary(site), "--yes")
+    assert durability(site, [node.address for node in site.nodes()]) == {("async", "always", None)}
+    assert site.call(site.primaries()[0].address, "GET", "key") == b"kept"
+
+
+def test_form_stores_the_mode_of_a_cluster_without_sentinels(site, tmp_path):
+    nodes = [server_of(CHECKOUT, "node", tmp_path, "cluster-enabled yes") for _ in range(3)]
+    with running(*nodes):
+        assert "no failover loses" in site.trivet("form", "--replicas=2", *(f"{HOST}:{node.port}" for node in nodes))
+        assert all("replication-mode sync" in (node.directory / "node.conf").read_text() for node in nodes)
 
 
 def test_other_users_cannot_enter_the_servers_folders_in_an_existing_one(site):
@@ -155,8 +177,10 @@ def test_form_gives_the_default_only_to_nodes_that_name_no_mode(site, tmp_path):
     sentinels = [server_of(CHECKOUT, "sentinel", tmp_path, monitor) for _ in range(3)]
     addresses = [Address(HOST, node.port) for node in nodes]
     form = ["form", *addresses, *(f"--sentinel={HOST}:{sentinel.port}" for sentinel in sentinels)]
-    with running(*nodes, *sentinels):
-        assert "needs --sentinel for 3" in site.trivet(*form[:-1])
+    with running(*nodes), contextlib.ExitStack() as stack:
+        assert "needs --sentinel for 3 sentinels, because this cluster has only 2" in site.trivet(*form[:3])
+        stack.enter_context(running(*sentinels))
+        wait_until(lambda: durability(site, addresses) == DURABLE, TIMEOUT_S, "the mode begins by itself")
         assert "no failover loses" in site.trivet(*form)
         assert durability(site, addresses) == DURABLE
         assert all("replication-mode sync" in (node.directory / "node.conf").read_text() for node in nodes)

@@ -94,7 +94,6 @@ spec:
             --sentinel, announce-hostnames, "yes",
             --sentinel, announce-ip, $(POD).trivet-sentinels.$(NAMESPACE).svc,
             --sentinel, down-after-milliseconds, trivet, "auto:2000",
-            --sentinel, replace-lost-voters, trivet, "yes",
           ]
           env:
             - name: POD

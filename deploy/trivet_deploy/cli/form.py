@@ -57,7 +57,8 @@ def form_command(
     Replicas get primaries on other hosts and in other zones. If nodes have a host-id or an availability-zone, the
     primaries are chosen by them, too.
 
-    With three sentinels, nodes that name no replication-mode get synchronous replication, and save that.
+    Nodes that name no replication-mode get synchronous replication, and save that. It needs three sentinels, or three
+    nodes with cluster-replica-no-failover no.
 
     If the nodes are a cluster already, keep their roles and data. Nodes with new addresses find each other again, and
     those that have lost their data become replicas.

@@ -59,7 +59,6 @@ from trivet_deploy.servers.launcher.ports import (
 from trivet_deploy.servers.launcher.reconfiguration import reconfigure
 from trivet_deploy.servers.launcher.state import ClusterState
 from trivet_deploy.servers.launcher.status import gather, have_password, status_table
-from trivet_deploy.servers.launcher.sync_files import restore_voters
 from trivet_deploy.servers.launcher.watching import watched_of
 from trivet_deploy.servers.supervisor.port_holders import holder_of
 from trivet_deploy.servers.supervisor.processes import ProcessId, age_s, identify
@@ -347,8 +346,6 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str, *, needs_
         former = state_file.load(folder)
         if former is not None and not former.running():
             reconfigure(folder, former, state.plan)
-            if names := ", ".join(restore_voters(folder.resolve(), state.plan)):
-                echo(f"the files of {names} were lost, and have been made anew from those of the other servers")
         # Until the command ends, a signal only cancels the start or the wait. If a second one could skip stop(), the
         # next `trivet up` would take a node that still saves for one that runs.
         click.get_current_context().with_resource(interrupt_dropped())

@@ -25,11 +25,13 @@ from trivet_deploy.model.info import (
     can_write,
     distinct,
     expiring,
+    has_node_voters,
     is_active,
     member_count,
     set_aside_warnings,
     sync_state,
 )
+from trivet_deploy.model.readiness import node_voters_problem
 from trivet_deploy.model.sample import CLOCK_TOLERANCE_S, NO_ANSWER, SETTINGS, FleetSample, NodeSample, ServerSample
 from trivet_deploy.tables import key_text
 from trivet_wire.addresses import Address
@@ -174,7 +176,7 @@ def no_quorum(sample: FleetSample) -> Iterator[str]:
         return
     # Sentinels that have all stopped cannot be found through a node.
     replicas = [node.view for node in sample.nodes if node.view and not node.is_primary]
-    if not sample.sentinels and any(member_count(node.info) for node in sample.nodes):
+    if not sample.sentinels and not _voting_nodes(sample) and any(member_count(node.info) for node in sample.nodes):
         yield "synchronous replication needs sentinels to replace or drop a member, and none was found"
     elif replicas and not sample.sentinels and all("nofailover" in view.flags for view in replicas):
         yield "all replicas leave failovers to sentinels, and none was found"
@@ -301,14 +303,22 @@ def voters_on_one_host(sample: FleetSample) -> Iterator[str]:
         return
     if any(voter.is_out_of_reach for voter in answering):
         return
-    for host, count in Counter(voter.host for voter in answering).items():
+    hosts = Counter(voter.host for voter in answering)
+    if _voting_nodes(sample):
+        # The nodes spread the votes over the hosts themselves, but one of two hosts always has the majority.
+        if len(hosts) == 2:
+            yield f"the nodes that vote are only on {' and '.join(sorted(hosts))}, and most of them on one"
+        return
+    for host, count in hosts.items():
         if len(answering) - count < needed:
             yield f"without host {host}, too few {_voter_kind(sample)} remain for a failover"
 
 
 def _obstacle(sample: FleetSample, replica: NodeSample) -> str:
     """Return why a replica would not take over if its primary failed, or an empty text."""
-    if sample.sentinels:
+    if sample.sentinels or has_node_voters(replica.info):
+        if not sample.sentinels and replica.view and "nofailover" in replica.view.flags:
+            return "cluster-replica-no-failover is yes"
         return "replica-priority is 0" if replica.info.get("slave_priority") == "0" else ""
     if not replica.cluster or (replica.view and "nofailover" in replica.view.flags):
         return "only sentinels can start a failover, and none was found"
@@ -317,7 +327,12 @@ def _obstacle(sample: FleetSample, replica: NodeSample) -> str:
 
 
 def voters(sample: FleetSample) -> tuple[Sequence[ServerSample], int]:
-    """Return the voters that answer and can save a vote, and how many votes a failover needs."""
+    """Return the voters that answer and can save a vote, and how many votes a failover needs.
+
+    If nodes vote, each node counts, because it takes the place of a voter that has failed.
+    """
+    if count := _voting_nodes(sample):
+        return [node for node in sample.nodes if node.is_out_of_reach or not node.problem], count // 2 + 1
     if sample.sentinels:
         quorums = [int(group["quorum"]) for sentinel in sample.sentinels for group in sentinel.groups]
         alive = [
@@ -329,7 +344,12 @@ def voters(sample: FleetSample) -> tuple[Sequence[ServerSample], int]:
 
 
 def _voter_kind(sample: FleetSample) -> str:
-    return "sentinels" if sample.sentinels else "primaries"
+    return "nodes" if _voting_nodes(sample) else "sentinels" if sample.sentinels else "primaries"
+
+
+def _voting_nodes(sample: FleetSample) -> int:
+    """Return the number of voters that a shard has if they are nodes; otherwise 0."""
+    return max((int(node.info["sync_voters"]) for node in sample.nodes if has_node_voters(node.info)), default=0)
 
 
 # Rules about replicas: whether the data has a second, recent copy on another host.
@@ -521,8 +541,9 @@ def obstacles(sample: FleetSample, mode: str) -> list[str]:
             found.append(f"{node.address} needs appendonly yes")
     if mode == SYNC:
         sentinels = sum("trivet_version" in sentinel.info for sentinel in sample.sentinels)
-        if sentinels < SENTINELS_MIN:
-            found.append(f"{SENTINELS_MIN} sentinels of Trivet must answer, not {sentinels}")
+        answering = [node for node in sample.nodes if not node.problem]
+        if sentinels < SENTINELS_MIN and (problem := node_voters_problem(answering)):
+            found.append(f"{SENTINELS_MIN} sentinels of Trivet must answer, not {sentinels}, because {problem}")
         found += [
             f"{node.address} has no replica that is in sync" for node in sample.owners if not sample.replicas_of(node)
         ]
@@ -722,6 +743,12 @@ def _advise_on_missing_primary(sample: FleetSample) -> str:
         unowned = " If no node lists these slots, `redis-cli --cluster fix` assigns them."
         is_cluster = any(node.cluster for node in sample.nodes)
         return f"All servers run. {_CHECK_LINKS}{unowned if is_cluster else ''}"
+    if _voting_nodes(sample):
+        return (
+            "A member takes over as soon as most of the nodes that vote run. Start the missing nodes. If they are gone "
+            "for good, send FAILOVER ACCEPT-LOSS to one replica of each lost primary, if possible one with "
+            f"sync_is_member:1.{_how_to_give_up(sample)}"
+        )
     if any(member_count(node.info) for node in sample.nodes):
         return (
             "A member takes over as soon as most sentinels run. Start the missing servers. If their hosts are gone for "
@@ -766,7 +793,8 @@ def _may_recover_data(sample: FleetSample) -> bool:
             return True
     # An idle primary does not notice that its voters are gone.
     decidable = {record["id"] for _, record in _best_records(sample).values() if _has_majority(record)}
-    needed = {node.info.get("sync_record_id") for node in sample.owners if member_count(node.info)}
+    with_sentinels = [node.info for node in sample.owners if member_count(node.info) and not has_node_voters(node.info)]
+    needed = {info.get("sync_record_id") for info in with_sentinels}
     return any(waiting(sample)) or not needed <= decidable
 
 
@@ -847,7 +875,8 @@ RULES: Final = (
         "sync-starting",
         WARNING,
         not_begun,
-        "Run three sentinels of Trivet that reach the node, or set replication-mode async.",
+        "Run three sentinels of Trivet that reach the node, or three nodes of a cluster with "
+        "cluster-replica-no-failover no. Otherwise set replication-mode async.",
     ),
     Rule(
         "one-copy",
@@ -859,7 +888,7 @@ RULES: Final = (
         "no-member",
         WARNING,
         no_member,
-        "If it lasts, give the replica appendonly yes and replication-mode sync, and check that most sentinels run.",
+        "If it lasts, give the replica appendonly yes and replication-mode sync, and check that most voters run.",
     ),
     Rule(
         "slow-member",
@@ -873,7 +902,8 @@ RULES: Final = (
         "no-failover",
         WARNING,
         no_failover,
-        "Run three sentinels and a replica-priority above 0, or three primaries and cluster-replica-no-failover no.",
+        "Give a replica a replica-priority above 0. Run three sentinels, or a cluster with cluster-replica-no-failover "
+        "no and three nodes. An asynchronous cluster needs three primaries.",
         needs_all_nodes=True,
     ),
     Rule(

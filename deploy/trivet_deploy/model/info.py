@@ -38,12 +38,24 @@ MODE_SETTING: Final = "replication-mode"
 SYNC: Final = "sync"
 ASYNC: Final = "async"
 SENTINELS_MIN: Final = 3
+# A cluster without sentinels needs this many nodes as voters.
+VOTING_NODES_MIN: Final = 3
 ACTIVE: Final = "active"
 ONE_COPY: Final = "one copy"
 
 
 def is_active(info: Mapping[str, str]) -> bool:
     return info.get("sync_state") == ACTIVE
+
+
+def is_mode_named(info: Mapping[str, str]) -> bool:
+    """Return False if no user has set `replication-mode` for the node or its shard, even if `sync` has begun."""
+    return info.get("replication_mode_named") != "0"
+
+
+def has_node_voters(info: Mapping[str, str]) -> bool:
+    """Return whether the node's shard is synchronous, and its voters are nodes of the cluster."""
+    return info.get("sync_voter_kind") == "nodes" and member_count(info) > 0
 
 
 def member_count(info: Mapping[str, str]) -> int:

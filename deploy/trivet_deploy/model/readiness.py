@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from trivet_deploy.model.cluster_nodes import NodeView, own_view, roles, slot_owners
-from trivet_deploy.model.info import pairs, primary_of, sync_problem
+from trivet_deploy.model.info import VOTING_NODES_MIN, pairs, primary_of, sync_problem
 from trivet_deploy.model.sample import FleetSample, NodeSample, ServerSample
 from trivet_wire.connection import Reply
 
@@ -81,6 +81,20 @@ def voter_problem(records: Iterable[Mapping[str, str]], sentinels: int) -> str:
                 f"reaches {usable} of {usable + missing} voters of {record['name']}, so a further failure would stop "
                 "failovers. If a sentinel has lost its file, `trivet cluster check` shows how to give it a vote"
             )
+    return ""
+
+
+def node_voters_problem(nodes: Sequence[NodeSample]) -> str:
+    """Return why these nodes cannot vote in the place of sentinels, or an empty text. They need INFO server."""
+    if not all(node.view for node in nodes):
+        return "these nodes are no cluster"
+    if (count := max((len(node.known) for node in nodes), default=0)) < VOTING_NODES_MIN:
+        return f"this cluster has only {count} node{'s' * (count != 1)}"
+    for node in nodes:
+        if node.view and "nofailover" in node.view.flags:
+            return f"{node.address} has cluster-replica-no-failover yes"
+        if node.info.get("trivet_version", "").startswith("0.11."):
+            return f"{node.address} runs Trivet 0.11, which cannot vote"
     return ""
 
 

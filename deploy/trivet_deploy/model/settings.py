@@ -143,9 +143,6 @@ class Configuration:
             ("sentinel", monitor, name, first_node.host, first_node.port, self.shape.quorum),
             ("sentinel", "down-after-milliseconds", name, down_after),
         ]
-        if self.spans_hosts or self.purpose is Purpose.COMPOSE:
-            # A host or a volume can be replaced by an empty one of the same name. Local sentinels share a directory.
-            lines.append(("sentinel", "replace-lost-voters", name, "yes"))
         if password:
             lines += [("requirepass", password), ("sentinel", "auth-pass", name, password)]
         return lines
@@ -166,8 +163,8 @@ SHIPPED: Final = {
     "deploy/proxy": Configuration(
         attrs.evolve(_PAIR, down_after_ms=1000), Purpose.COMPOSE, is_sync=True, has_proxy=True
     ),
-    # Without sentinels, the node timeout of the image decides.
-    "deploy/kubernetes": Configuration(Shape(sentinels=0, down_after_ms=5000), Purpose.KUBERNETES),
+    # The nodes vote, and keep the node timeout of the image. As in Compose, `trivet form` names their mode.
+    "deploy/kubernetes": Configuration(Shape(sentinels=0, down_after_ms=5000), Purpose.KUBERNETES, is_sync=True),
     "deploy/kubernetes-sync/cluster": Configuration(_CLUSTER, Purpose.KUBERNETES, is_sync=True),
     "deploy/kubernetes-sync/proxy": Configuration(_ONE_PRIMARY, Purpose.KUBERNETES, is_sync=True, has_proxy=True),
     "trivet configure": Configuration(_CLUSTER, Purpose.PRODUCTION, is_sync=True),

@@ -61,7 +61,7 @@ def containers(name):
                 yield None, arguments, variables, path.parent if is_mounted else image
         return
     for (kind, _), spec in resources(name).items():
-        for _ in range(spec["replicas"] if kind == "StatefulSet" else 0):
+        for _ in range(spec.get("replicas", 1) if kind in ("StatefulSet", "Deployment") else 0):
             (each,) = spec["template"]["spec"]["containers"]
             variables = {one["name"]: one["value"] for one in each["env"] if "value" in one}
             yield each.get("command"), [word if "$(" not in word else "host" for word in each["args"]], variables, image
@@ -99,8 +99,8 @@ def sentinel_values(lines):
 
 def differences(name, program, lines):
     if program == "node":
-        # `form` gives the default mode to the nodes of a cluster with sentinels.
-        if any("--sentinel" in arguments for _, arguments, _, _ in running(name, "form")):
+        # `form` gives the default mode to the nodes of a cluster.
+        if any("--no-cluster" not in arguments for _, arguments, _, _ in running(name, "form")):
             lines = [["replication-mode", "sync"], *lines]
         found, wanted = map(node_values, (lines, SHIPPED[name].node_settings(PASSWORD).items()))
     else:

@@ -6,7 +6,7 @@ from functools import partial
 import attrs
 
 from trivet_client import ConnectionRejected
-from trivet_deploy.admin.cluster import membership, placement, preparation, succession
+from trivet_deploy.admin.cluster import membership, placement, preparation, replication_mode, succession
 from trivet_deploy.admin.cluster.costs import SLOTS
 from trivet_deploy.admin.cluster.display import Proposal
 from trivet_deploy.admin.cluster.operation import PLAN_TIMEOUT_S, Metric, Operation, propose_moves, weights_of
@@ -15,7 +15,9 @@ from trivet_deploy.admin.cluster.rebalancing import Progress, carry_out, require
 from trivet_deploy.admin.cluster.sentinels import FindSentinels, wait_until_watched
 from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
+from trivet_deploy.admin.queries.sampling import ask_info
 from trivet_deploy.model.cluster_nodes import NodeView
+from trivet_deploy.model.info import ASYNC, VOTING_NODES_MIN, has_node_voters, is_mode_named, promise
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.slots import SLOT_COUNT
@@ -131,6 +133,8 @@ def remove_node(entry: Address, node: str, metric: Metric, find_sentinels: FindS
             steps.append(f"the shard of {leaver.name} is removed. `trivet cluster replace-node` would keep it")
         elif len(rest := [each for each in shard if each.id != leaver.id]) == 1:
             cluster.warn(f"{rest[0].address} will have no replica")
+        if await _lose_their_voters(cluster, view, leaver):
+            steps.insert(0, f"fewer than {VOTING_NODES_MIN} nodes are left to vote, so {promise(ASYNC)}")
         return attrs.evolve(proposal, after=steps)
 
     async def run(cluster: ClusterConnections, costs: Sequence[int], progress: Progress) -> None:
@@ -139,9 +143,25 @@ def remove_node(entry: Address, node: str, metric: Metric, find_sentinels: FindS
         if leaver.primary_id in view.owners:
             # After a recent failover, sentinels could keep the emptied node as their primary.
             await _wait_for_sentinels(cluster, find_sentinels, view, view.nodes[leaver.primary_id])
+        if nodes := await _lose_their_voters(cluster, view, leaver):
+            await replication_mode.set_mode(cluster, nodes, ASYNC)
+            await replication_mode.save_settings(cluster, nodes, ASYNC)
+            await replication_mode.wait_for_mode(cluster, nodes, ASYNC, PLAN_TIMEOUT_S)
         await membership.leave(cluster, leaver, progress)
 
     return Operation(entry, propose, run)
+
+
+async def _lose_their_voters(cluster: ClusterConnections, view: ClusterView, leaver: NodeView) -> list[Address]:
+    """Return the nodes that must end a named `sync`, because too few nodes could vote without `leaver`.
+
+    Otherwise the failure of a replica would stop its primary. A mode that has begun by itself also ends by itself.
+    """
+    if len(view.nodes.keys() - {leaver.id}) >= VOTING_NODES_MIN:
+        return []
+    nodes = [node.address for node in view.nodes.values() if node.is_usable]
+    infos = [(await ask_info(cluster.connection(address), "replication")).info for address in nodes]
+    return nodes if any(has_node_voters(info) and is_mode_named(info) for info in infos) else []
 
 
 async def _find_new(cluster: ClusterConnections, view: ClusterView, address: Address) -> NodeView:

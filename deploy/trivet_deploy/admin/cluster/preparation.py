@@ -17,6 +17,7 @@ from attrs import field, frozen
 
 from trivet_deploy.admin.cluster import functions
 from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
+from trivet_deploy.model.info import MODE_SETTING, is_mode_named
 from trivet_node.config.settings import SETTINGS
 from trivet_wire.acl.replies import CHANGE_IN_EFFECT
 from trivet_wire.addresses import Address
@@ -141,6 +142,9 @@ async def _ask(cluster: ClusterConnections, address: Address) -> _Node:
     settings = {name.decode(): value for name, value in as_dict(await server.call("CONFIG", "GET", "*")).items()}
     if refusal := release_refusal(info_fields(await server.call("INFO", "server"))):
         raise ClusterProblem(f"{address} {refusal}")
+    if not is_mode_named(info_fields(await server.call("INFO", "replication"))):
+        # A copy would turn a mode that has begun by itself into the user's choice.
+        settings[MODE_SETTING] = _default(MODE_SETTING)
     try:
         lines = await server.call("ACL", "LIST")
     except ErrorReply as error:

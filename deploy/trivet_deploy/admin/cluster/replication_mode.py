@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from trivet_deploy.admin.cluster.view import ClusterConnections, wait_until_none
-from trivet_deploy.model.info import MODE_SETTING, SYNC, is_active, sync_problem
+from trivet_deploy.model.info import MODE_SETTING, SYNC, is_active, is_mode_named, sync_problem
 from trivet_node.config import in_sync
 from trivet_node.config.loading import load_config
 from trivet_wire.addresses import Address
@@ -27,7 +27,7 @@ async def obstacle_to_default(cluster: ClusterConnections, nodes: Sequence[Addre
     """
     for address in nodes:
         info = await _info(cluster, address)
-        if info.get("replication_mode") != SYNC and info.get("replication_mode_named") != "0":
+        if info.get("replication_mode") != SYNC and is_mode_named(info):
             is_chosen = "replication_mode_named" in info
             return f"{address} has {MODE_SETTING} async" if is_chosen else f"{address} is Redis or a Trivet before 0.11"
         try:

@@ -21,7 +21,8 @@ from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem,
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_info, ask_node, ask_places
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
-from trivet_deploy.model.info import ASYNC, SENTINELS_MIN, SYNC, is_active, promise, sync_problem
+from trivet_deploy.model.info import ASYNC, SENTINELS_MIN, SYNC, is_active, is_mode_named, promise, sync_problem
+from trivet_deploy.model.readiness import node_voters_problem
 from trivet_deploy.model.sample import NodeSample
 from trivet_deploy.model.settings import APPENDFSYNC
 from trivet_wire.addresses import Address
@@ -103,20 +104,27 @@ class Upkeep:
         """Give a ready cluster the default mode. If it stays asynchronous, return a line that says so, and why."""
         # An asynchronous replica of a synchronous shard is active, too.
         infos = await _replication_of(cluster, nodes)
-        if all(info.get("replication_mode") == SYNC or is_active(info) for info in infos):
+        has_begun = all(info.get("replication_mode") == SYNC or is_active(info) for info in infos)
+        # The nodes do not store a mode that has begun by itself, and end it if they lose their voters.
+        if has_begun and all(map(is_mode_named, infos)):
             return ""
-        if len(self.layout.sentinels) < SENTINELS_MIN:
-            return f"{promise(ASYNC)}; synchronous replication needs --sentinel for {SENTINELS_MIN} sentinels"
-        if not any(member.primary for member in self.layout.members):
+        if not has_begun and not any(member.primary for member in self.layout.members):
             return "without replicas, the loss of a disk loses acknowledged writes"
-        if obstacle := await replication_mode.obstacle_to_default(cluster, nodes):
-            return f"{promise(ASYNC)}; {obstacle}"
+        obstacle = "" if has_begun else await self._missing_voters(cluster, nodes)
+        if obstacle := obstacle or await replication_mode.obstacle_to_default(cluster, nodes):
+            return "" if has_begun else f"{promise(ASYNC)}; {obstacle}"
         await replication_mode.set_mode(cluster, nodes, SYNC)
         # If the sentinels cannot vote, a primary that restarts with `sync` would not serve. So the files come last.
         await replication_mode.wait_for_mode(cluster, nodes, SYNC, max(timeout_s, _SETTLE_TIMEOUT_S))
         await replication_mode.save_settings(cluster, nodes, SYNC)
         self.notify(promise(SYNC))
         return ""
+
+    async def _missing_voters(self, cluster: ClusterConnections, nodes: Sequence[Address]) -> str:
+        if len(self.layout.sentinels) >= SENTINELS_MIN:
+            return ""
+        problem = node_voters_problem([await ask_node(cluster.connection(each), "server") for each in nodes])
+        return problem and f"synchronous replication needs --sentinel for {SENTINELS_MIN} sentinels, because {problem}"
 
     async def _keep_replicas(self, cluster: ClusterConnections, timeout_s: float) -> str:
         """Outside a cluster, the sentinels assign the roles. But neither they nor replication carry users."""
@@ -174,7 +182,7 @@ class Upkeep:
 
 async def _end_sync(cluster: ClusterConnections, nodes: Sequence[Address], timeout_s: float) -> None:
     infos = await _replication_of(cluster, nodes)
-    if any(info.get("replication_mode") == SYNC or info.get("replication_mode_named") == "0" for info in infos):
+    if any(info.get("replication_mode") == SYNC or not is_mode_named(info) for info in infos):
         await replication_mode.set_mode(cluster, nodes, ASYNC, APPENDFSYNC[ASYNC])
         await replication_mode.save_settings(cluster, nodes, ASYNC)
         await replication_mode.wait_for_mode(cluster, nodes, ASYNC, timeout_s)

@@ -48,6 +48,7 @@ _GAUGES: Final = (
     _Field("replication_link_up", "Whether the replica is connected to its primary.", "master_link_status"),
     _Field("sync_active", "Whether synchronous replication holds on the node.", "sync_state"),
     _Field("sync_members", "Nodes of the shard that have all acknowledged writes.", "sync_members"),
+    _Field("sync_voters", "Sentinels or nodes that decide who is a member.", "sync_voters"),
     _Field("sync_is_member", "Whether the node is one of them.", "sync_is_member"),
     _Field("sync_held_bytes", "Output that waits for the members.", "sync_held_bytes"),
     _Field("loading", "Whether the node is loading its data from disk.", "loading"),

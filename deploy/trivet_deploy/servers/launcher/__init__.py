@@ -10,7 +10,6 @@ settings            writes the settings of `--set` to the nodes' files
 renames             renames several files as one step
 folders             the configuration file of each server
 certificates        the certificates of `trivet up --tls`
-sync_files          the state files of synchronous replication in a stopped cluster
 plan                the folders, configuration files and options of all processes; no I/O
 login               the options for connections to them
 ports               chooses their ports

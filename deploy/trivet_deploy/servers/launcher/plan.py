@@ -11,7 +11,7 @@ from typing import Any
 import attrs
 import msgspec
 
-from trivet_deploy.model.info import SENTINELS_MIN
+from trivet_deploy.model.info import SENTINELS_MIN, VOTING_NODES_MIN
 from trivet_deploy.model.settings import Configuration, PlanError, Purpose, Shape
 from trivet_deploy.network import LOOPBACK
 from trivet_wire.addresses import BUS_PORT_OFFSET, Address, is_loopback
@@ -26,6 +26,7 @@ TLS_PORT_OFFSET = 100
 CERTIFICATE_FOLDER = "tls"
 AUTHORITY, CERTIFICATE, KEY = "ca.crt", "server.crt", "server.key"
 _HIGHEST_PORT = 65535
+NO_FAILOVER_NAMES = ("cluster-replica-no-failover", "cluster-slave-no-failover")
 # The launcher decides about these settings, so that it finds the servers again. Each has an option of `trivet up`.
 PLANNED_SETTINGS = {
     "bind": "--bind",
@@ -194,11 +195,21 @@ class ClusterPlan:
 
 def sync_obstacle(shape: Shape, settings: Iterable[tuple[str, object]]) -> str:
     """Return why such servers cannot replicate synchronously, or an empty text."""
-    if shape.sentinels < SENTINELS_MIN:
-        return f"synchronous replication needs at least {SENTINELS_MIN} sentinels, because they decide who is in sync"
+    settings = list(settings)
+    if shape.sentinels < SENTINELS_MIN and not _can_nodes_vote(shape, settings):
+        return (
+            f"synchronous replication needs at least {SENTINELS_MIN} sentinels, or a cluster of {VOTING_NODES_MIN} "
+            "nodes without sentinels, because they decide who is in sync"
+        )
     if not shape.replicas:
         return "synchronous replication needs a replica for each primary"
     return conflict_with_sync(settings)
+
+
+def _can_nodes_vote(shape: Shape, settings: Iterable[tuple[str, object]]) -> bool:
+    given = [str(value).lower() for name, value in settings if name.lower().strip() in NO_FAILOVER_NAMES]
+    may_fail_over = given[-1] == "no" if given else not shape.sentinels
+    return shape.is_cluster and shape.node_count >= VOTING_NODES_MIN and may_fail_over
 
 
 def conflict_with_sync(settings: Iterable[tuple[str, object]]) -> str:

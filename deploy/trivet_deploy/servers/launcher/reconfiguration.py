@@ -17,8 +17,8 @@ from trivet_deploy.servers.launcher.folders import config_path, data_directory, 
 from trivet_deploy.servers.launcher.plan import ClusterPlan, NodePlan, ServerPlan
 from trivet_deploy.servers.launcher.renames import rename_all
 from trivet_deploy.servers.launcher.state import ClusterState
-from trivet_deploy.servers.launcher.sync_files import state_paths
 from trivet_wire.addresses import BUS_PORT_OFFSET
+from trivet_wire.host.disk import TEMPORARY_PREFIX
 
 # The directives with a host and a port, and the index of the host.
 _HOST_INDEX = {
@@ -65,6 +65,12 @@ def _saved_by_servers(plan: ClusterPlan) -> object:
     return ports, plan.options.announce, plan.options.password
 
 
+def _files_with_members(directory: Path) -> list[Path]:
+    """Return a node's state file and its votes, without the unfinished files that a crash has left."""
+    paths = [*directory.glob("*.in-sync"), *directory.glob("*.votes")]
+    return [path for path in paths if not re.match(rf"{TEMPORARY_PREFIX}\d+\.", path.name)]
+
+
 def _pending(path: Path) -> Path:
     return path.with_name(f"{path.name}.new")
 
@@ -92,7 +98,7 @@ class _Change:
                 texts[path] = edited(path, partial(self._directive, server))
             if isinstance(server, NodePlan) and (path := nodes_conf_path(self.folder, server, self.old)).exists():
                 texts[path] = _NODE_ADDRESS.sub(self._node_address, path.read_text())
-            for path in state_paths(self.folder, server):
+            for path in _files_with_members(data_directory(self.folder, server)):
                 texts[path] = _MEMBER_ADDRESS.sub(self._member_address, path.read_text())
         return texts
 

@@ -16,6 +16,7 @@ from trivet_deploy.model.info import MODE_SETTING
 from trivet_deploy.model.settings import APPENDFSYNC
 from trivet_deploy.servers.launcher.folders import config_path, edited, saved_mode, write_private
 from trivet_deploy.servers.launcher.plan import (
+    NO_FAILOVER_NAMES,
     ClusterPlan,
     NodePlan,
     ServerPlan,
@@ -109,7 +110,7 @@ def obstacle_to_sync(folder: Path | None, plan: ClusterPlan) -> str:
 
     A cluster without a `folder` is new.
     """
-    subjects = {(name,) for name in in_sync.SETTING_NAMES}
+    subjects = {(name,) for name in (*in_sync.SETTING_NAMES, *NO_FAILOVER_NAMES)}
     files = [_saved(folder, node, subjects) for node in plan.nodes] if folder else [[]]
     saved = ([(words[0], words[-1]) for words in lines] for lines in files)
     return next(filter(None, (sync_obstacle(plan.shape, [*each, *plan.options.settings]) for each in saved)), "")
