@@ -164,6 +164,13 @@ def test_form_stores_the_mode_of_a_cluster_without_sentinels(site, tmp_path):
         assert all("replication-mode sync" in (node.directory / "node.conf").read_text() for node in nodes)
 
 
+def test_a_node_that_joins_an_asynchronous_cluster_names_that_mode(site):
+    site.create("--primaries=1", "--sentinels=0", "--no-sync")
+    new = site.start_empty_node()
+    site.trivet("cluster", "add-node", new, site.address, "--replica", "--yes")
+    assert b"replication_mode:async\r\nreplication_mode_named:1" in site.call(new, "INFO", "replication")
+
+
 def test_other_users_cannot_enter_the_servers_folders_in_an_existing_one(site):
     site.folder.mkdir(mode=0o755)
     site.create("--no-cluster", "--replicas=0", "--sentinels=1")

@@ -680,7 +680,8 @@ def _all_run(sample: FleetSample) -> bool:
     """Return whether all nodes and voters run. A node leads neither to stopped sentinels nor to a stopped member."""
     is_cluster = any(node.cluster for node in sample.nodes)
     members = max((member_count(node.info) for node in sample.nodes), default=0)
-    uses_sentinels = members or any(node.view and "nofailover" in node.view.flags for node in sample.nodes)
+    has_no_failover = any(node.view and "nofailover" in node.view.flags for node in sample.nodes)
+    uses_sentinels = not _voting_nodes(sample) and (members or has_no_failover)
     are_found = bool(sample.sentinels) or (is_cluster and not uses_sentinels)
     return are_found and len(sample.nodes) >= members and not _silent((*sample.nodes, *sample.sentinels))
 
@@ -704,16 +705,14 @@ def _advise_on_cluster_down(sample: FleetSample) -> str:
 
 
 def _advise_on_waiting_shard(sample: FleetSample) -> str:
-    first = f"All servers run. {_CHECK_LINKS}" if _all_run(sample) else "Start the missing member or sentinels."
+    first = f"All servers run. {_CHECK_LINKS}" if _all_run(sample) else "Start the missing member or voters."
     return f"{first} If all members are lost, FAILOVER ACCEPT-LOSS promotes another node."
 
 
 def _advise_on_quorum(sample: FleetSample) -> str:
     first = "All voters run. Let" if _all_run(sample) else "Start the missing voters, let"
-    return (
-        f"{first} them write their files, or restore the network and the passwords between them. "
-        "All sentinels must monitor the same primary."
-    )
+    last = "" if _voting_nodes(sample) else " All sentinels must monitor the same primary."
+    return f"{first} them write their files, or restore the network and the passwords between them.{last}"
 
 
 def _unless_replicas_run(advice: str) -> Callable[[FleetSample], str]:

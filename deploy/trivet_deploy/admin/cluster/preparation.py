@@ -143,8 +143,8 @@ async def _ask(cluster: ClusterConnections, address: Address) -> _Node:
     if refusal := release_refusal(info_fields(await server.call("INFO", "server"))):
         raise ClusterProblem(f"{address} {refusal}")
     if not is_mode_named(info_fields(await server.call("INFO", "replication"))):
-        # A copy would turn a mode that has begun by itself into the user's choice.
-        settings[MODE_SETTING] = _default(MODE_SETTING)
+        # CONFIG GET shows the mode in effect, which no user has chosen.
+        settings[MODE_SETTING] = b""
     try:
         lines = await server.call("ACL", "LIST")
     except ErrorReply as error:
@@ -213,8 +213,11 @@ def _missing_settings(cluster: ClusterConnections, member: _Node, new: _Node) ->
     for name in (*(_BUS_SECRETS if new.get("masterauth") else _SECRETS), *_SHARED):
         if name not in member.settings or name not in new.settings or new.get(name) == member.get(name):
             continue
+        if name == MODE_SETTING and not member.get(name):
+            continue
+        is_unnamed = name == MODE_SETTING and not new.get(name)
         # The user may have chosen the default of appendfsync, and any other value is less durable.
-        if new.get(name) == _default(name) and name != "appendfsync":
+        if is_unnamed or (new.get(name) == _default(name) and name != "appendfsync"):
             missing[name] = member.get(name)
         else:
             cluster.warn(f"{new.address} keeps its own {_shown(name, new.get(name))}, unlike {member.address}")

@@ -360,3 +360,22 @@ def test_only_a_server_that_may_be_down_is_to_be_started(rule: str) -> None:
 
 def test_a_cluster_that_is_down_although_all_nodes_run_may_have_different_secrets() -> None:
     assert "cluster-secret" in check(STARTS["cluster-down"][0])[0].advice
+
+
+def voting_nodes(*changed: NodeSample, hosts: str = "abcbca") -> FleetSample:
+    info = ACTIVE | {"sync_voter_kind": "nodes", "sync_voters": "5"}
+    nodes = [node(number, info=info | {"host_id": host}) for number, host in enumerate(hosts)]
+    return fleet(*nodes, *changed)
+
+
+def test_a_cluster_whose_nodes_vote_needs_no_sentinels() -> None:
+    assert check(voting_nodes()) == []
+    assert "no-quorum" not in [each.rule.name for each in check(voting_nodes(dead(0), dead(1)))]
+    findings = {each.rule.name: each for each in check(voting_nodes(*map(dead, range(4))))}
+    assert findings["no-quorum"].problem == "a failover needs the votes of 3 nodes, and can get 2"
+    assert "FAILOVER ACCEPT-LOSS" in findings["no-primary"].advice
+    assert not any("sentinel" in each.advice for each in findings.values())
+
+
+def test_nodes_that_vote_need_three_hosts() -> None:
+    assert [each.rule.name for each in check(voting_nodes(hosts="xxxyyy"))] == ["voters-on-one-host"]
