@@ -59,7 +59,9 @@ def _node_cells(row: Setting, meaning: str) -> list[str]:
     if isinstance(row.kind, Choice) and not row.no_effect_reason:
         meaning += f" Values: {', '.join(map(_code, row.kind.choices))}."
     changeable = "protected" if row.protected else yes_no(row.mutable)
-    return [", ".join(map(_code, [row.name, *row.aliases])), _code(row.kind.show(row.default)), changeable, meaning]
+    # CONFIG GET shows `async` for a node that names no mode, until `sync` has begun by itself.
+    default = "not set" if row.name == "replication-mode" else _code(row.kind.show(row.default))
+    return [", ".join(map(_code, [row.name, *row.aliases])), default, changeable, meaning]
 
 
 def _sentinel_parts(meanings: Mapping[str, dict[str, str]], of_nodes: dict[str, str]) -> list[str]:

@@ -148,7 +148,7 @@ def test_a_cluster_without_sentinels_is_durable_while_three_nodes_can_vote(site)
     site.up("--port", 0)
     site.trivet("cluster", "replication", "async")
     site.trivet("cluster", "replication", "sync")
-    assert durability(site) == {("sync", "always", "3")}
+    wait_until(lambda: durability(site) == {("sync", "always", "3")}, TIMEOUT_S, "all nodes know the members")
     check = ("cluster", "check", "--ignore=one-host")
     wait_until(lambda: "no problems" in site.trivet(*check, status=None), TIMEOUT_S, "the check passes")
     leaver = next(node.address for node in site.plan.nodes if node.address != primary(site))

@@ -126,7 +126,7 @@ def test_without_a_cluster_check_reports_data_that_are_out_of_service(site):
 
 
 def test_the_tools_tell_working_nodes_from_a_lost_one(site):
-    (primary, replica), _ = fill(site, "--primaries", 2, "--sentinels", 0)
+    (primary, replica), _ = fill(site, "--primaries", 2, "--sentinels", 0, "--no-sync")
     name = site.call(primary.address, "CLUSTER", "MYID").decode()[:8]
     site.trivet("kill", primary.name, "--dir", site.folder)
     shutil.rmtree(site.folder / primary.name)

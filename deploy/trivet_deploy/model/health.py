@@ -174,9 +174,11 @@ def no_quorum(sample: FleetSample) -> Iterator[str]:
     if len(answering) < needed:
         yield f"a failover needs the votes of {needed} {_voter_kind(sample)}, and can get {len(answering)}"
         return
+    if _voting_nodes(sample):
+        return
     # Sentinels that have all stopped cannot be found through a node.
     replicas = [node.view for node in sample.nodes if node.view and not node.is_primary]
-    if not sample.sentinels and not _voting_nodes(sample) and any(member_count(node.info) for node in sample.nodes):
+    if not sample.sentinels and any(member_count(node.info) for node in sample.nodes):
         yield "synchronous replication needs sentinels to replace or drop a member, and none was found"
     elif replicas and not sample.sentinels and all("nofailover" in view.flags for view in replicas):
         yield "all replicas leave failovers to sentinels, and none was found"
@@ -206,7 +208,7 @@ def lost_voter(sample: FleetSample) -> Iterator[str]:
         f"the voter {record['missing-voters']} is missing, and the sentinel {record['non-voters']} has no vote"
         for sentinel in sample.sentinels
         for record in sentinel.records
-        if all(record.get(field) for field in ("members", "missing-voters", "non-voters"))
+        if _has_sentinel_voters(record) and record.get("missing-voters") and record.get("non-voters")
     }
     yield from sorted(found)
 
@@ -278,7 +280,11 @@ def _best_records(sample: FleetSample) -> dict[str, tuple[Address, Mapping[str, 
     records = [(sentinel.address, record) for sentinel in sample.sentinels for record in sentinel.records]
     records.sort(key=lambda each: (int(each[1]["version"]), len(each[1]["usable-voters"]), len(each[1]["non-voters"])))
     latest = {record["name"]: (address, record) for address, record in records}
-    return {name: latest[name] for name in sorted(latest) if latest[name][1]["members"]}
+    return {name: latest[name] for name in sorted(latest) if _has_sentinel_voters(latest[name][1])}
+
+
+def _has_sentinel_voters(record: Mapping[str, str]) -> bool:
+    return bool(record.get("members")) and record.get("voter-kind") != "nodes"
 
 
 def no_failover(sample: FleetSample) -> Iterator[str]:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from trivet_deploy.model.cluster_nodes import NodeView, own_view, roles, slot_owners
-from trivet_deploy.model.info import VOTING_NODES_MIN, pairs, primary_of, sync_problem
+from trivet_deploy.model.info import SENTINELS_MIN, VOTING_NODES_MIN, pairs, primary_of, sync_problem
 from trivet_deploy.model.sample import FleetSample, NodeSample, ServerSample
 from trivet_wire.connection import Reply
 
@@ -75,6 +75,10 @@ def _shard_problem(shard: dict[str, str], replicas: int, sentinels: int) -> str:
 def voter_problem(records: Iterable[Mapping[str, str]], sentinels: int) -> str:
     """With synchronous replication, any one of `sentinels` must be able to fail. `records` come from one of them."""
     for record in records:
+        if record.get("voter-kind") == "nodes":
+            if record["members"] and sentinels >= SENTINELS_MIN:
+                return f"waits until the nodes of {record['name']} hand their votes over to the sentinels"
+            continue
         usable, missing = (len(record[f"{kind}-voters"].split()) for kind in ("usable", "missing"))
         if record["members"] and usable < sentinels and usable - 1 <= missing + 1:
             return (

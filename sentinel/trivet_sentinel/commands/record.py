@@ -7,7 +7,7 @@ from trivet_sentinel.commands.state import NO_SUCH_GROUP, Client, Command, Serve
 from trivet_sentinel.machine import record, voters
 from trivet_sentinel.machine.state import Group, Sentinel
 from trivet_wire import errors
-from trivet_wire.record.messages import sentinel_id
+from trivet_wire.record.messages import is_node, sentinel_id
 
 # The number of sentinel IDs after each action.
 _ACTIONS: Final = {"add": 1, "remove": 1, "replace": 2, "reset": 0}
@@ -34,6 +34,7 @@ def _record(server: Server, client: Client, arguments: list[bytes]) -> None:
         "primary": present.primary.address,
         "members": " ".join(member.address for member in present.members),
         "voters": _ids(present.voters),
+        "voter-kind": "nodes" if any(map(is_node, present.voters)) else "sentinels",
         "usable-voters": _ids(name for name in present.voters if name in available),
         "missing-voters": _ids(name for name in present.voters if name not in available),
         "non-voters": _ids(name for name in available if name not in present.voters),

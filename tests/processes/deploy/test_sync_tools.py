@@ -31,7 +31,7 @@ def test_the_marker(tmp_path):
     assert "2 passed" in PytestProject(tmp_path).run(USER_TEST)
 
 
-@pytest.mark.parametrize("arguments", [{"sentinels": 0}, {"replicas": 0}, {"settings": {"appendonly": "no"}}])
+@pytest.mark.parametrize("arguments", [{"sentinels": 2}, {"replicas": 0}, {"settings": {"appendonly": "no"}}])
 def test_servers_that_cannot_keep_the_promise_are_refused(arguments):
     with pytest.raises(LocalServerError, match="synchronous replication needs"):
         LocalCluster(sync=True, **arguments)

@@ -21,7 +21,8 @@ def test_the_test_kit_names_the_settings_of_redis():
     [
         ("", True, "always"),
         ("--target docker", True, "always"),
-        ("--sentinels 0", False, "always"),
+        ("--sentinels 0", True, "always"),
+        ("--sentinels 2", False, "always"),
         ("--set replica-read-only=no", False, "always"),
         ("--no-sync", False, "everysec"),
         ("--target redis", False, "everysec"),
@@ -39,4 +40,4 @@ def test_only_a_drill_without_an_application_has_the_durable_defaults(options, i
     monkeypatch.setattr(command, "_run_and_report", note)
     output = CliRunner().invoke(command.drill, f"kill-primary {options}").output
     assert planned == [(is_sync, is_sync, appendfsync)]
-    assert ("can lose acknowledged writes" in output) == options.startswith(("--sentinels", "--set"))
+    assert ("can lose acknowledged writes" in output) == options.startswith(("--sentinels 2", "--set"))
