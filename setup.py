@@ -87,8 +87,8 @@ INTERPRETED = [
         for name in ("driver", "effects", "facts", "handshake", "identity", "in_sync_set", "machine")
     ),
     *(f"node/trivet_node/server/synchronous/machine/{name}.py" for name in ("electorate", "suspicion", "vot*")),
-    *(f"node/trivet_node/server/synchronous/{name}.py" for name in ("bus", "mode", "orders", "own_votes", "role_waits")),
-    *(f"node/trivet_node/server/synchronous/{name}.py" for name in ("shard_claim", "state_file", "watch")),
+    *(f"node/trivet_node/server/synchronous/{name}.py" for name in ("bus", "mode", "orders", "own_votes", "watch")),
+    *(f"node/trivet_node/server/synchronous/{name}.py" for name in ("role_waits", "shard_claim", "state_file")),
     "sentinel/trivet_proxy/machine/primary.py",
 ]
 # A node spends most of its time in these modules, so they get -O2. The modules of each list share a unit, so that the C

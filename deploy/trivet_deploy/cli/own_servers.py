@@ -12,10 +12,11 @@ import click
 from trivet_deploy.cli.connecting import address_of
 from trivet_deploy.network import LOOPBACK
 from trivet_wire.addresses import Address
+from trivet_wire.process.linux import CONTAINER_PROC
 
 # The image sets it to an empty text, and the Compose files to some addresses, separated by spaces.
 SERVERS_VARIABLE: Final = "TRIVET_SERVERS"
-PROCESSES: Final = Path("/proc")
+PROCESSES: Final = Path(CONTAINER_PROC)
 # Options and files can choose any port, and a server shows it in its title. With the host's network, a usual port could
 # be that of somebody else's server, which must not get the password.
 _TITLE: Final = re.compile(rb"trivet-(?:node|sentinel|proxy) (\S+):(\d+)")

@@ -36,6 +36,7 @@ from trivet_node.shell.saving import KeyspaceSaver, KeyspaceWriter, Saving, dela
 from trivet_wire.host.disk import TEMPORARY_PREFIX, temporary_path
 from trivet_wire.host.host import Host
 from trivet_wire.host.tasks import Nursery
+from trivet_wire.record.messages import member_nodes
 
 _COPY_BYTES: Final = 1024 * 1024
 _WRITEBACK_STEP_BYTES: Final = 4 * 1024 * 1024
@@ -147,9 +148,9 @@ class AofFiles(AofControl):
         """A node cuts off damage by itself only if another node can have the rest."""
         server, cluster = self._server, self._server.cluster
         # The only member can start as a replica, if `replicaof` is on its command line.
-        if not server.config.aof_load_truncated or saved.member_nodes() == [saved.node_id]:
+        if not server.config.aof_load_truncated or member_nodes(saved.record) == {saved.node_id}:
             return Repair.NONE
-        if server.role.is_replica or saved.member_nodes():
+        if server.role.is_replica or member_nodes(saved.record):
             return Repair.ALL
         has_no_replica = cluster is not None and not cluster.state.replicas_of(cluster.state.myself)
         return Repair.NONE if has_no_replica or not server.config.replica_recovery_wait else Repair.TO_POINT

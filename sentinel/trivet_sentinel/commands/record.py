@@ -7,14 +7,14 @@ from trivet_sentinel.commands.state import NO_SUCH_GROUP, Client, Command, Serve
 from trivet_sentinel.machine import record, voters
 from trivet_sentinel.machine.state import Group, Sentinel
 from trivet_wire import errors
-from trivet_wire.record.messages import is_node, sentinel_id
+from trivet_wire.record.messages import is_node, voter_id
 
 # The number of sentinel IDs after each action.
 _ACTIONS: Final = {"add": 1, "remove": 1, "replace": 2, "reset": 0}
 
 
 def _ids(names: Iterable[str]) -> str:
-    return " ".join(sentinel_id(name) for name in names)
+    return " ".join(voter_id(name) for name in names)
 
 
 def _record(server: Server, client: Client, arguments: list[bytes]) -> None:

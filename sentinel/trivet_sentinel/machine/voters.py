@@ -10,7 +10,7 @@ import attrs
 from trivet_sentinel.machine import links, record
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.state import Group, Peer, Sentinel
-from trivet_wire.record.messages import VOTERS_MIN, Record, Vote, sentinel_id
+from trivet_wire.record.messages import VOTERS_MIN, Record, Vote, voter_id
 from trivet_wire.reply_parsing import as_dict
 
 # Above all versions that the lost voters can have decided without this sentinel.
@@ -58,14 +58,14 @@ def changed(sentinel: Sentinel, group: Group, present: Record, old_id: str, new_
     """Return the voters without `old_id` and with `new_id`. Either may be empty. Raises Refused."""
     if not present.members:
         raise Refused(f"The voters of '{group.name}' can change only while replication-mode is sync")
-    voters = [name for name in present.voters if sentinel_id(name) != old_id]
+    voters = [name for name in present.voters if voter_id(name) != old_id]
     if new_id:
-        names = [name for name in available(sentinel, group) if sentinel_id(name) == new_id]
+        names = [name for name in available(sentinel, group) if voter_id(name) == new_id]
         if not names:
             raise Refused(f"The new voter is not a reachable sentinel of '{group.name}' that can vote")
         if names[0] not in voters and old_id and len(voters) == len(present.voters):
             raise Refused(f"The old sentinel is not a voter of '{group.name}'")
-        voters = [name for name in voters if sentinel_id(name) != new_id] + names
+        voters = [name for name in voters if voter_id(name) != new_id] + names
     wanted = tuple(sorted(voters))
     if len(wanted) < VOTERS_MIN:
         raise Refused(f"'{group.name}' needs at least {VOTERS_MIN} voters")
@@ -107,7 +107,7 @@ def replace_lost(sentinel: Sentinel, group: Group) -> None:
     wanted = tuple(available(sentinel, group))
     is_complete = len(wanted) == len(present.voters) == 1 + len(group.peers)
     if is_complete and set(wanted) != set(present.voters) and not majority_problem(sentinel, group, present.voters):
-        lost = ", ".join(sentinel_id(name) for name in present.voters if name not in wanted)
+        lost = ", ".join(voter_id(name) for name in present.voters if name not in wanted)
         sentinel.log(f"Asking the primary of '{group.name}' to replace the voter {lost}, which has lost its file")
         request(sentinel, group, present, wanted)
 

@@ -9,7 +9,7 @@ from tests.simulation.operating import KEY, Counter, demand, logged_at, run_unti
 from tests.simulation.sync.stage import leads
 from trivet_deploy.internal.selftest.system import Deployment, System
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedSentinel
-from trivet_wire.record.messages import sentinel_id
+from trivet_wire.record.messages import voter_id
 
 pytestmark = pytest.mark.long
 
@@ -26,7 +26,7 @@ def voters_of(node):
 
 
 def voting_nodes(system, node):
-    return {system.node_with_id(sentinel_id(name)) for name in voters_of(node)}
+    return {system.node_with_id(voter_id(name)) for name in voters_of(node)}
 
 
 def fail_over(system, shard=0):
@@ -156,7 +156,7 @@ def test_removed_nodes_are_replaced_as_voters(system):
 def test_a_voter_that_has_lost_its_votes_is_replaced(system, loss):
     primary = system.nodes[0]
     [voter] = [node for node in voting_nodes(system, primary) - {system.nodes[1]} if not node.is_primary]
-    [name] = [each for each in voters_of(primary) if sentinel_id(each) == voter.state.myself.id]
+    [name] = [each for each in voters_of(primary) if voter_id(each) == voter.state.myself.id]
     if loss == "reset":
         demand(system, voter, "CLUSTER", "RESET", "SOFT")
     else:

@@ -152,7 +152,7 @@ def later(known: Watermark | None, told: Watermark | None) -> Watermark | None:
     return known if told is None or (known is not None and known[:2] > told[:2]) else told
 
 
-def sentinel_id(voter: str) -> str:
+def voter_id(voter: str) -> str:
     return voter.partition("-")[0]
 
 

@@ -13,7 +13,7 @@ from trivet_node.server.failover import promotion
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, ErrorReply, encode_argument
 from trivet_wire.promotion import Wait
-from trivet_wire.record.messages import sentinel_id
+from trivet_wire.record.messages import voter_id
 
 _WAIT_MS: Final = 100
 _RETRY_MS: Final = 500
@@ -195,7 +195,7 @@ class Operator:
             for name, vote in other.state.votes.items()
             # A vote outlasts its group, such as the shard that a new node had before it became a replica.
             if name in other.state.groups
-            if vote.decided and vote.decided.members and former_id in map(sentinel_id, vote.decided.voters)
+            if vote.decided and vote.decided.members and former_id in map(voter_id, vote.decided.voters)
         ]:
             await self._succeeds(other, "SENTINEL", "VOTERS", groups[0], "REPLACE", former_id, sentinel.state.my_id)
             await self._pause()

@@ -23,7 +23,7 @@ from trivet_node.server.state import Server
 from trivet_node.server.synchronous.machine.electorate import Candidate, Rank, choose
 from trivet_wire.addresses import host_and_port
 from trivet_wire.places import HOST_ID, ZONE, place_of
-from trivet_wire.record.messages import VOTERS_MIN, Report, Request, encode, member_nodes, sentinel_id
+from trivet_wire.record.messages import VOTERS_MIN, Report, Request, encode, member_nodes, voter_id
 from trivet_wire.silence import NO_LIMIT_MS
 
 _DOWN_AFTER_MS: Final = 2000
@@ -80,7 +80,7 @@ def _needed_nodes(server: Server, state: ClusterState, now_ms: int) -> list[Clus
     if not _uses_bus(server, state):
         return []
     others = [node for node in state.other_nodes() if not is_older(node)]
-    needed = {sentinel_id(name) for name in (decided.voters if decided is not None else ())}
+    needed = {voter_id(name) for name in (decided.voters if decided is not None else ())}
     if _chooses_voters(server, state, [node for node in others if node.id in needed]):
         absent = server.synchronous.absences.absent(now_ms)
         present = [node for node in others if not node.is_failing() and node.id not in absent]

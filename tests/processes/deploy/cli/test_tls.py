@@ -110,6 +110,7 @@ def test_check_and_backup_reach_a_node_whose_certificate_lacks_its_address(node,
 
 
 def test_status_and_call_use_tls(node, tmp_path):
+    node.set("cluster-announce-hostname", "localhost")
     commands = "trivet cluster call $NODE ECHO -@all; trivet status $NODE"
     output = run_block(commands, tmp_path, NODE=f"localhost:{node.port}", check=False)
     assert ": -@all" in output

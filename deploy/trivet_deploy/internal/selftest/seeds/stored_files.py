@@ -13,7 +13,7 @@ from trivet_deploy.servers.simulated_host.servers import SENTINEL_FILE, Simulate
 from trivet_node.persistence.aof_manifest import decode_manifest
 from trivet_node.server.synchronous.machine.voter import SavedVotes
 from trivet_wire.json_messages import convert, load_checked
-from trivet_wire.record.messages import Record, Vote, Watermark, sentinel_id
+from trivet_wire.record.messages import Record, Vote, Watermark, voter_id
 
 _DIRECTORY: Final = "appendonlydir"
 _ADVICE_READ_MS: Final = 4
@@ -119,7 +119,7 @@ def _saved_offsets(strike: Strike, record: Record) -> list[int]:
         marks.append(convert(load_checked(text), dict[str, Watermark]).get(record.id))
     latest = strike.node.server.synchronous.voting.decided() or record
     for name in latest.voters if system.has_node_voters else ():
-        voter = system.node_with_id(sentinel_id(name))
+        voter = system.node_with_id(voter_id(name))
         saved = None if voter is None else voter.storage.files().get(VOTES_FILE)
         watermarks = {} if saved is None else convert(load_checked(saved), SavedVotes).watermarks
         marks.append(watermarks.get(strike.node.state.myself.shard_id))
@@ -132,7 +132,7 @@ def _has_no_news_alone(strike: Strike) -> bool:
     if not system.has_node_voters:
         return True
     for shard_id, vote in votes_of(strike.node).items():
-        voters = [system.node_with_id(sentinel_id(name)) for name in (vote.decided.voters if vote.decided else ())]
+        voters = [system.node_with_id(voter_id(name)) for name in (vote.decided.voters if vote.decided else ())]
         files = [None if each is None else each.storage.files().get(VOTES_FILE) for each in voters]
         saved = [each and convert(load_checked(each), SavedVotes).votes.get(shard_id) for each in files]
         if vote != Vote(vote.decided) or any(each != vote for each in saved):

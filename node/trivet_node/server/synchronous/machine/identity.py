@@ -16,7 +16,7 @@ import attrs
 
 from trivet_node.persistence.aux_fields import ANNOTATED_IDS_MAX, HistoryPoint
 from trivet_wire.json_messages import convert, load_checked, with_checksum
-from trivet_wire.record.messages import Member, Record, Watermark, check, members_of, version_of
+from trivet_wire.record.messages import Member, Record, Watermark, check, member_nodes, members_of, version_of
 
 
 class Change(IntEnum):
@@ -49,11 +49,8 @@ class SavedState:
     offset: int = 0
     history_id: str = ""
 
-    def member_nodes(self) -> list[str]:
-        return [one.node for one in members_of(self.record)]
-
     def is_member(self) -> bool:
-        return self.node_id in self.member_nodes()
+        return self.node_id in member_nodes(self.record)
 
 
 @attrs.frozen

@@ -29,8 +29,8 @@ from trivet_wire.record.messages import (
     is_node,
     later,
     member_nodes,
-    sentinel_id,
     version_of,
+    voter_id,
 )
 from trivet_wire.record.proposer import Proposer, decided_addition, is_majority
 
@@ -213,7 +213,7 @@ class Voting:
     def sentinels_obstacle(self, now_ms: int) -> str:
         """Return why the sentinels cannot become the voters now; empty if they can."""
         reports = self.sentinels()
-        known = {name for report in reports for name in (sentinel_id(report.voter), *report.peers)}
+        known = {name for report in reports for name in (voter_id(report.voter), *report.peers)}
         if len(reports) < VOTERS_MIN:
             sentinels = f"{VOTERS_MIN} sentinels of Trivet"
             return f"it needs {sentinels} that may send REPLCONF, and has {len(reports)}"
@@ -270,7 +270,7 @@ class Voting:
 
     def _node_voters(self) -> tuple[str, ...]:
         """Return the names of the wanted nodes, the best first; none until they have all reported."""
-        names = {sentinel_id(report.voter): report.voter for report in self._latest(of_nodes=True)}
+        names = {voter_id(report.voter): report.voter for report in self._latest(of_nodes=True)}
         return tuple(names[each] for each in self._wanted_nodes) if names.keys() >= set(self._wanted_nodes) else ()
 
     def _is_regarded_as_primary(self) -> bool:
@@ -283,7 +283,7 @@ class Voting:
 
     def _latest(self, *, of_nodes: bool) -> list[Report]:
         reports = [report for report in self._connections().values() if is_node(report.voter) == of_nodes]
-        return list({sentinel_id(report.voter): report for report in reports}.values())
+        return list({voter_id(report.voter): report for report in reports}.values())
 
     def _connections(self) -> dict[int, Report]:
         """Return one report about this shard for each link, the oldest connection of a sentinel first."""
