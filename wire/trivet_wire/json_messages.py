@@ -24,6 +24,12 @@ def load(text: str | bytes) -> dict[str, Any]:
         raise ValueError("it is nested too deeply") from error
 
 
+def fields_of(value: attrs.AttrsInstance) -> dict[str, Any]:
+    """Return what convert() takes. Unlike attrs.asdict(), this can copy a named tuple inside a dict."""
+    fields: dict[str, Any] = msgspec.to_builtins(value)
+    return fields
+
+
 def with_checksum(fields: dict[str, Any], context: str = "") -> dict[str, Any]:
     """Return the fields for load_checked(). The checksum also covers `context`, which is stored elsewhere."""
     return {**fields, "checksum": _checksum(fields, context)}

@@ -320,6 +320,15 @@ def test_a_forced_failover_replies_when_the_node_serves(system, option):
     assert increment(system, replica) == 2
 
 
+@pytest.mark.release
+def test_the_nodes_of_a_large_cluster_share_the_votes(simulate):
+    system = simulate(attrs.evolve(SIX_NODES, shards=10))
+    system.world.run(1500)
+    voters = [node for primary, _ in system.shards for node in voting_nodes(system, primary)]
+    assert (len(voters), len(set(voters))) == (50, 10)
+    assert increment(system, fail_over(system, 2)) == 1
+
+
 def test_sentinels_take_the_votes_over_and_the_nodes_take_them_back(system):
     primary = system.nodes[0]
     lines = [f"sentinel monitor-cluster group {primary.address} {NODE_PORT} 2"]

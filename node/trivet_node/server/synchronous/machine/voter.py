@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 import attrs
 
-from trivet_wire.json_messages import convert, load_checked, with_checksum
+from trivet_wire.json_messages import convert, fields_of, load_checked, with_checksum
 from trivet_wire.record import acceptor
 from trivet_wire.record.messages import NODE_MARK, Request, Vote, Watermark, check, later
 
@@ -100,11 +100,7 @@ class Voter:
         if self._saving is not None:
             return None
         self._saving, self.save_due_ms = self.state, None
-        votes = {name: attrs.asdict(vote) for name, vote in self.state.votes.items()}
-        return (
-            json.dumps(with_checksum(attrs.asdict(self.state, recurse=False) | {"votes": votes}), separators=(",", ":"))
-            + "\n"
-        )
+        return json.dumps(with_checksum(fields_of(self.state)), separators=(",", ":")) + "\n"
 
     def end_save(self, error: str, now_ms: int) -> None:
         assert self._saving is not None
