@@ -125,7 +125,9 @@ class ClusterBus(ClusterBusControl):
         tls.cluster = self._machine
         self._flush_clients = flush
         self._poller = host.open_poller()
-        self._disk_thread: DiskThread | None = None
+        # The threads that save nodes.conf and the votes, by file descriptor, each with what follows its work.
+        self._disk_threads: dict[int, tuple[DiskThread, Callable[[], None]]] = {}
+        self._has_saved = False
         self._worker = DiskWorker(host, self)
         self._file = NodesFile(nodes_conf, self._machine.state, self._worker, self._send, self._exit)
         # Listeners and links by file descriptor, and links by number.
@@ -162,8 +164,8 @@ class ClusterBus(ClusterBusControl):
         for listener in self._listeners.values():
             listener.close()
         self._poller.close()
-        if self._disk_thread is not None:
-            self._disk_thread.close()
+        for thread, _ in self._disk_threads.values():
+            thread.close()
 
     def serve(self) -> None:
         """Handle the ready sockets and the timer, and schedule the next call."""
@@ -177,7 +179,9 @@ class ClusterBus(ClusterBusControl):
         self._is_busy = True
         # A PING may wait behind new connections, or behind many publications.
         for _ in range(_BUSY_ROUNDS_MAX):
-            if not self._serve():
+            has_served = self._serve()
+            synchronous.vote_for_others(self._server)
+            if not has_served:
                 break
         self._is_busy = False
         # As soon as the command has ended, serve() carries out the effects that had to wait.
@@ -232,8 +236,9 @@ class ClusterBus(ClusterBusControl):
         events = self._poller.poll(0)
         for descriptor, mask in events:
             link = self._sockets.get(descriptor)
-            if self._disk_thread is not None and descriptor == self._disk_thread.fileno():
-                self._worker.go_on()
+            if descriptor in self._disk_threads:
+                self._disk_threads[descriptor][1]()
+                self._has_saved = True
                 self._step(Tick())
                 continue
             if link is None:
@@ -283,8 +288,9 @@ class ClusterBus(ClusterBusControl):
     def _finish_events(self) -> None:
         """Carry out the effects that had to wait, reset the timer, and write to clients."""
         cluster.carry_out_deferred(self._server)
-        if self._machine.state.record_inbox:
-            synchronous.receive_from_bus(self._server)
+        if self._machine.state.record_inbox or self._has_saved:
+            has_saved, self._has_saved = self._has_saved, False
+            synchronous.receive_from_bus(self._server, has_saved)
         if is_in_use(self._server, self._machine.state):
             self._serve_searches()
         self._reset_timer()
@@ -436,7 +442,7 @@ class ClusterBus(ClusterBusControl):
 
     def watch_disk(self, thread: DiskThread, go_on: Callable[[], None]) -> None:
         """Unlike the reactor's poller, this one is also served during a long command."""
-        self._disk_thread = thread
+        self._disk_threads[thread.fileno()] = thread, go_on
         self._poller.register(thread.fileno(), READABLE)
 
     def answer_during_disk_wait(self) -> None:

@@ -223,5 +223,8 @@ class Node:
             flush = self.reactor.serve_released
             self._cluster_bus = ClusterBus(self._host, self.server, listeners, self._tls, flush, nodes_conf=lock)
             self.server.drivers.cluster_bus = self._cluster_bus
+            # Other shards need this node's votes during its long commands, in which only the bus is served.
+            worker = DiskWorker(self._host, self._cluster_bus)
+            self.server.drivers.votes = InSyncFile(self._host, votes_file_name(self.config), worker)
             return True
         return False

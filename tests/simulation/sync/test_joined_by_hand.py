@@ -141,6 +141,19 @@ def test_all_servers_start_again_and_the_sentinels_have_lost_their_files(simulat
     assert increment(system, primary_of(system)) == 4
 
 
+def test_a_primary_that_hears_of_its_shard_while_it_loads_can_still_replace_its_voters(simulate):
+    system = simulate(Deployment(replicas=0))
+    (primary,) = system.nodes
+    assert increment(system, primary, 3) == 3
+    primary.kill()
+    primary.slow_down(200)
+    primary.start()
+    system.world.run(300)
+    assert primary.server.synchronous.voting.decided() and not primary.is_ready
+    start_anew(system, system.sentinels)
+    assert increment(system, primary_of(system)) == 4
+
+
 def test_new_sentinels_cannot_bring_back_a_primary_that_was_replaced(simulate):
     system = simulate(BY_HAND)
     former, successor = system.nodes

@@ -120,6 +120,15 @@ def test_a_primary_with_a_full_disk_is_replaced(system):
     assert increment(system, replica) == 2
 
 
+def test_voters_that_run_a_long_command_let_the_primary_remove_them(simulate):
+    system = simulate(attrs.evolve(SIX_NODES, shards=1, replicas=2))
+    primary, *replicas = system.nodes
+    for replica in replicas:
+        replica.slow_down(200)
+    script = "for i = 1, 50 do redis.call('SETRANGE', KEYS[1], 0, 'x') end return 1"
+    assert system.call(primary, "EVAL", script, 1, KEY, limit_ms=3500) == 1
+
+
 def test_the_cluster_serves_without_all_its_replicas(system):
     for _, replica in system.shards:
         replica.lose_power()

@@ -12,10 +12,11 @@ or runs a long script, the voting goes on, and all effects wait.
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import Final, TypeVar
 
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, CLOSING, IN_TRANSACTION, SENTINEL, SILENT, Client
 from trivet_node.cluster import slot_ledger, timeline
+from trivet_node.cluster.messages import Message
 from trivet_node.cluster.state import SAVE_DURABLY
 from trivet_node.replication.member_messages import Farewell
 from trivet_node.replication.primary_link import HANDSHAKE
@@ -51,6 +52,7 @@ from trivet_wire.host.steps import declare_step
 from trivet_wire.pushes import encode_message
 from trivet_wire.record.messages import PUSH, Record, Report, Request, encode, parse_report, parse_request
 
+_T = TypeVar("_T")
 _ASKS_TO_ACCEPT: Final = declare_step("sync: a node asks a sentinel to accept its proposal")
 
 
@@ -68,6 +70,7 @@ def advance(server: Server) -> None:
     machine, now_ms = server.synchronous, facts.now_ms(server)
     machine.skip_step()
     if server.cluster is not None or machine.voting.links() or machine.voting.decided() is not None:
+        own_votes.report_to_myself(server)
         _observe_voters(server)
     mode.adopt(server, now_ms)
     may_act = server.checks & (CHECK_LOADING | CHECK_BUSY) == 0 and server.shutdown.state != FINISHED
@@ -98,27 +101,41 @@ def receive_report(server: Server, client: Client, report: Report) -> None:
     advance(server)
 
 
-def receive_from_bus(server: Server) -> None:
-    """Take the messages in the cluster's inbox: requests on the links that others have opened, and reports."""
+def receive_from_bus(server: Server, has_saved: bool) -> None:
+    """Take the messages in the cluster's inbox. `has_saved`: a save has ended, perhaps that of the votes."""
     assert server.cluster is not None
-    inbox, now_ms, has_reports = server.cluster.state.record_inbox, facts.now_ms(server), False
+    inbox = server.cluster.state.record_inbox
+    is_concerned = any(link > 0 or message.sender.shard_id == facts.shard_id(server) for link, message in inbox)
+    vote_for_others(server)
     while inbox:
         link, message = inbox.popleft()
-        try:
-            content = (parse_request if link < 0 else parse_report)(message.payload[1])
-        except ValueError as error:
-            server.log.warning(f"Ignoring a message of node {message.sender.id} about a shard configuration: {error}")
-            continue
-        if isinstance(content, Request):
-            shard_id = message.payload[0].decode(errors="replace")
-            own_votes.receive(server, link, shard_id, content, message.sender.primary_id)
-        else:
-            server.synchronous.receive(-link, content, now_ms)
-        has_reports |= link > 0 or message.sender.shard_id == facts.shard_id(server)
-    if has_reports:
+        if (report := _parse(server, parse_report, message)) is not None:
+            server.synchronous.receive(-link, report, facts.now_ms(server))
+    if is_concerned or (has_saved and server.synchronous.voting.may_push()):
+        own_votes.report_to_myself(server)
         _take_over_if_due(server)
         advance(server)
+
+
+def vote_for_others(server: Server) -> None:
+    """Take only the requests, which come on the links that other nodes have opened. This is safe during a command."""
+    assert server.cluster is not None
+    inbox = server.cluster.state.record_inbox
+    for link, message in [inbox.popleft() for _ in range(len(inbox))]:
+        if link > 0:
+            inbox.append((link, message))
+        elif (request := _parse(server, parse_request, message)) is not None:
+            shard_id = message.payload[0].decode(errors="replace")
+            own_votes.receive(server, link, shard_id, request, message.sender.primary_id)
     _save_votes(server)
+
+
+def _parse(server: Server, parse: Callable[[bytes], _T], message: Message) -> _T | None:
+    try:
+        return parse(message.payload[1])
+    except ValueError as error:
+        server.log.warning(f"Ignoring a message of node {message.sender.id} about a shard configuration: {error}")
+        return None
 
 
 def receive_from_primary(server: Server, request: Request) -> None:
@@ -268,7 +285,8 @@ def _push_to_client(server: Server, client: Client | None, group: str, request: 
 
 
 def _save_votes(server: Server) -> None:
-    own_votes.save_if_due(server, partial(advance, server))
+    # In a cluster, a save can end in the middle of a command. The bus calls receive_from_bus() afterwards.
+    own_votes.save_if_due(server, partial(advance, server) if server.cluster is None else lambda: None)
 
 
 def _carry_out(server: Server, effect: Effect) -> None:

@@ -233,7 +233,7 @@ def _give_up(server: Server) -> None:
     if held.is_serving and not held.is_stalled:
         server.log.warning(
             f"Replies have waited {held.waiting_ms()} ms for the members. Closing their clients, and refusing "
-            "commands until the members answer or the sentinels permit their removal.",
+            "commands until the members answer or the voters permit their removal.",
         )
         held.set_stalled(True)
     close_held(server)

@@ -3,8 +3,6 @@
 from collections.abc import Callable
 from typing import Final
 
-import attrs
-
 from trivet_node.cluster.effects import Disconnect
 from trivet_node.server import cluster
 from trivet_node.server.state import Server
@@ -30,7 +28,19 @@ def receive(server: Server, link: int, shard_id: str, request: Request, primary_
     now_ms = facts.now_ms(server)
     silent_ms = bus.check_primary(server, primary_id, now_ms) if request.misses_primary and primary_id else 0
     server.synchronous.voter.receive(link, shard_id, request, _own_id(server), now_ms)
+    if link == OWN_LINK:
+        report_to_myself(server, silent_ms)
     _report(server, {link: silent_ms})
+
+
+def report_to_myself(server: Server, silent_ms: int = 0) -> None:
+    """Give this node's own vote to its machine. That may decide a version, so no command must be half done."""
+    machine = server.synchronous
+    if machine.voter.note_member(machine.in_sync.myself.node):
+        _report(server, {})
+    for due in machine.voter.take_reports(is_own=True):
+        if machine.needs_own_vote():
+            machine.receive(OWN_LINK, _report_of(server, due, silent_ms), facts.now_ms(server))
 
 
 def save_if_due(server: Server, saved: Callable[[], object]) -> None:
@@ -79,17 +89,15 @@ def _report(server: Server, silences_ms: dict[int, int]) -> None:
     if server.cluster is not None:
         links = server.cluster.state.links
         machine.voter.keep_links(lambda link: link == OWN_LINK or link in links)
-    for due in machine.voter.take_reports():
-        report = attrs.evolve(_report_of(server, due), primary_silent_ms=silences_ms.get(due.link, 0))
+    for due in machine.voter.take_reports(is_own=False):
+        report = _report_of(server, due, silences_ms.get(due.link, 0))
         if due.link == MEMBER_LINK:
             server.drivers.vote_link.send(encode(report))
-        elif due.link != OWN_LINK:
+        else:
             bus.send(server, due.link, due.shard_id, report)
-        elif machine.needs_own_vote():
-            machine.receive(OWN_LINK, report, facts.now_ms(server))
 
 
-def _report_of(server: Server, due: DueReport) -> Report:
+def _report_of(server: Server, due: DueReport, silent_ms: int) -> Report:
     down_after_ms, derives_limits = bus.limits(server)
     return Report(
         server.synchronous.voter.name(_own_id(server)),
@@ -99,6 +107,7 @@ def _report_of(server: Server, due: DueReport) -> Report:
         derives_limits=derives_limits,
         watermark=due.watermark,
         member=server.synchronous.in_sync.myself.node,
+        primary_silent_ms=silent_ms,
     )
 
 

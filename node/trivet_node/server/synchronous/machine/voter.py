@@ -49,6 +49,7 @@ class Voter:
         self._saving: SavedVotes | None = None
         self.save_due_ms: int | None = None
         self.save_error = ""
+        self._member = ""
         # For each link: its shard, and the vote that it has last heard of, unless it waits for an answer.
         self._listeners: dict[int, tuple[str, Vote | None]] = {}
 
@@ -92,6 +93,13 @@ class Voter:
         elif is_named and self.save_due_ms is None:
             self.save_due_ms = now_ms + _SAVE_DELAY_MS
 
+    def note_member(self, node: str) -> bool:
+        """Take this node's ID in shard configurations. Return whether it is new, so that all reports are due again."""
+        is_new, self._member = node != self._member, node
+        if is_new:
+            self._listeners = {link: (shard_id, None) for link, (shard_id, _) in self._listeners.items()}
+        return is_new
+
     def keep_links(self, is_open: Callable[[int], bool]) -> None:
         self._listeners = {link: each for link, each in self._listeners.items() if is_open(link)}
 
@@ -110,9 +118,12 @@ class Voter:
             self._saved = self._saving
         self._saving, self.save_error = None, error
 
-    def take_reports(self) -> list[DueReport]:
+    def take_reports(self, *, is_own: bool) -> list[DueReport]:
+        """Return the reports that are due: either that for this node itself, or those for all others."""
         due = []
         for link, (shard_id, heard) in self._listeners.items():
+            if is_own != (link == OWN_LINK):
+                continue
             vote, saved = self.state.votes.get(shard_id, _NO_VOTE), self._saved.votes.get(shard_id, _NO_VOTE)
             is_saved = saved.decided == vote.decided and self._saved.token == self.state.token
             vote = saved if is_saved else Vote(vote.decided)
