@@ -13,12 +13,12 @@ pytestmark = [pytest.mark.interpreted, pytest.mark.long]
 EMPTY_PRIMARY = MENDS["an empty primary without a cluster"]
 # A search can take minutes, so it starts at a seed that has failed before. If that one passes now, the search goes on.
 KNOWN_SEEDS = {
-    "active too early": 84449,
-    "CLIENT REPLY OFF": 583,
+    "active too early": 103883,
+    "CLIENT REPLY OFF": 701,
     "readers on a former primary": 3308,
     "expired data": 145,
-    "a torn script": 20,
-    "WATCH on a moved slot": 44,
+    "a torn script": 245,
+    "WATCH on a moved slot": 317,
     "consumer groups": 11,
     "the stream before replies": 9,
     "a replica of another shard": 14301,

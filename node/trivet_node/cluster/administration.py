@@ -24,7 +24,8 @@ _IPV4_NUMBERS: Final = 4
 _IPV4_NUMBER_MAX: Final = 255
 _NEEDED_BY_SHARD: Final = (
     b"ERR This replica may have the only copy of acknowledged writes, or is taking over. "
-    b"Try again when it follows its primary, or has replaced it"
+    b"Try again when it follows its primary, or has replaced it. If its voters are gone for good, FAILOVER ACCEPT-LOSS "
+    b"makes it the primary"
 )
 
 
@@ -183,13 +184,13 @@ def force_election(state: ClusterState) -> None:
     manual_failover.start_forced(state)
 
 
-def reset(state: ClusterState, hard: bool, redirects: bool = False) -> None:
+def reset(state: ClusterState, hard: bool, redirects: bool = False, *, has_keys: bool = True) -> None:
     """CLUSTER RESET: leave the cluster. If `hard`, also take a new ID and set all epochs to 0.
 
     If it `redirects`, the node goes on sending clients to the last owners of the slots.
     """
     myself = state.myself
-    if state.is_record_candidate and state.may_be_only_copy():
+    if has_keys and state.is_record_candidate and state.may_be_only_copy():
         raise CommandError(_NEEDED_BY_SHARD)
     if not redirects:
         state.former_owners = []

@@ -146,10 +146,12 @@ def test_a_primary_that_hears_of_its_shard_while_it_loads_can_still_replace_its_
     (primary,) = system.nodes
     assert increment(system, primary, 3) == 3
     primary.kill()
-    primary.slow_down(200)
+    primary.storage.sync_ms = 1000
     primary.start()
-    system.world.run(300)
-    assert primary.server.synchronous.voting.decided() and not primary.is_ready
+    system.world.run(500)
+    assert primary.server.synchronous.voting.decided() is not None
+    assert not primary.is_ready
+    primary.storage.sync_ms = 0
     start_anew(system, system.sentinels)
     assert increment(system, primary_of(system)) == 4
 
@@ -164,7 +166,7 @@ def test_new_sentinels_cannot_bring_back_a_primary_that_was_replaced(simulate):
     start_anew(system, system.sentinels)
     former.start()
     system.world.run(20_000)
-    assert "FAILOVER ACCEPT-LOSS" in str(system.call(former, "GET", KEY))
+    assert f"start {successor.address}:{NODE_PORT}" in str(system.call(former, "GET", KEY))
     successor.start()
     assert increment(system, primary_of(system)) == 2
 
@@ -222,7 +224,7 @@ def test_a_primary_without_its_replica_and_its_voters_serves_after_an_accepted_l
     for server in (*system.sentinels, replica):
         server.kill()
     system.ask(primary, "SET", "other", "1")
-    system.world.run(5000)
+    system.world.run(2500)
     assert "FAILOVER ACCEPT-LOSS" in system.info(primary)["sync_reason"]
     demand(system, primary, "FAILOVER", "ACCEPT-LOSS")
     assert increment(system, primary) == 1

@@ -294,6 +294,14 @@ def test_a_cluster_is_formed_again_from_reset_nodes(system):
     assert increment(system, fail_over(system)) == 1
 
 
+def test_an_empty_replica_can_be_reset_after_its_primary_and_its_voters(system):
+    *others, replica = [node for node in system.nodes if node is not system.nodes[1]] + [system.nodes[1]]
+    for node in others[::-1]:
+        demand(system, node, "CLUSTER", "RESET", "HARD")
+    system.expect(lambda: replica.state.is_record_candidate, "its candidacy")
+    demand(system, replica, "CLUSTER", "RESET", "HARD")
+
+
 def test_the_mode_ends_when_fewer_than_three_nodes_are_left(simulate):
     system = simulate(attrs.evolve(SIX_NODES, shards=1, replicas=2))
     primary = system.nodes[0]

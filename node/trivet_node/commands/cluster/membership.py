@@ -62,7 +62,7 @@ def reset(server: Server, client: Client, arguments: list[bytes]) -> None:
         raise CommandError(errors.SYNTAX)
     if state.myself.is_primary() and server.keyspace.size() != 0:
         raise CommandError(b"ERR CLUSTER RESET can't be called with master nodes containing keys")
-    administration.reset(state, kind != b"soft", redirects=kind == b"redirect")
+    administration.reset(state, kind != b"soft", redirects=kind == b"redirect", has_keys=server.keyspace.size() != 0)
     orders.leave_cluster(server)
     commit(server)
     receipts.end_all(server)

@@ -5,8 +5,7 @@ from trivet_node.server.replication.divergence import info_text
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import facts, mode
 from trivet_node.server.synchronous.machine.in_sync_set import State, member_name
-from trivet_node.server.synchronous.machine.machine import WITHOUT_VOTERS
-from trivet_wire.units import US_PER_MS
+from trivet_wire.units import MS_PER_S, US_PER_MS
 
 
 def in_sync_fields(server: Server) -> list[tuple[str, str]]:
@@ -49,8 +48,12 @@ def in_sync_fields(server: Server) -> list[tuple[str, str]]:
 def _wait_reason(server: Server) -> str:
     link = server.replication.primary_link
     reason = server.synchronous.wait_reason(facts.collect(server), link is not None and link.client is not None)
-    if not reason and server.held_replies.is_stalled:
-        return f"waiting for the members or for a majority of {server.synchronous.voters_name()}. {WITHOUT_VOTERS}"
+    held = server.held_replies
+    if not reason and held.waiting_ms() >= MS_PER_S and server.synchronous.voting.lacks_voters():
+        return f"a member is silent. Its removal is {server.synchronous.wait_for_voters()}"
+    if not reason and held.is_stalled:
+        remedy = "Only if they are gone for good: FAILOVER ACCEPT-LOSS"
+        return f"waiting for the members or for a majority of {server.synchronous.voters_name()}. {remedy}"
     if not reason and link is not None and server.aof.data_at_risk():
         return f"the append-only file may lack writes: {server.aof.data_at_risk()}"
     return reason

@@ -114,7 +114,7 @@ def _obstacle_of_voters(server: Server, now_ms: int) -> str:
         return "a sentinel is Trivet 0.11"
     obstacle = voting.sentinels_obstacle(now_ms)
     if obstacle and server.cluster is not None:
-        return (reason := bus.obstacle(server)) and f"{reason}, and {obstacle}"
+        return (reason := bus.obstacle(server)) and f"{reason} and too few sentinels monitor the cluster"
     return obstacle or voting.first_obstacle(now_ms)
 
 

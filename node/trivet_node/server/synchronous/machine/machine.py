@@ -69,8 +69,6 @@ _WATERMARK_MS: Final = 80
 # An accepted loss skips at least this many versions, which is more than others can have decided without this node.
 _SKIPPED_VERSIONS: Final = 1_000_000
 
-WITHOUT_VOTERS: Final = "Only if most of them are gone for good: FAILOVER ACCEPT-LOSS"
-
 _LEARNED: Final = declare_step("sync: a node knows a new configuration, and has not saved it")
 _WAITS_FOR_LEASES: Final = declare_step("sync: a new primary waits for its leases to end")
 _PROMOTED: Final = declare_step("sync: a new primary serves")
@@ -434,17 +432,25 @@ class SyncMachine:
         if in_sync.state is State.STARTING:
             obstacle = self._first_obstacle(node) if node.is_primary else "its primary has not begun it"
             return f"synchronous replication has not begun: {obstacle or f'{self.voters_name()} are voting'}"
-        if in_sync.state is State.PROMOTING and in_sync.proposal is None:
-            return "waiting for leases to end"
         if in_sync.state is State.PROMOTING:
-            text = f"waiting for a majority of {self.voters_name()}"
-            return f"{text}. {WITHOUT_VOTERS}" if self.voting.lacks_voters() else text
+            return self.wait_for_voters() if in_sync.proposal else "waiting for leases to end"
         if in_sync.state is not State.FOLLOWS or (in_sync.may_acknowledge() and is_linked):
             return ""
+        if in_sync.is_member() and self.voting.lacks_voters():
+            return self.wait_for_voters()
         missing = [one.address for one in in_sync.members() if not has_returned(one) and one != in_sync.myself]
         text = f"waiting for the data of {' or '.join(missing) or 'the member with the most writes'}"
         may_be_stuck = node.is_primary and node.now_ms - self._changed_ms >= _PATIENCE_MS and not in_sync.is_listed()
         return f"{text}. Only if all members have lost their data: FAILOVER ACCEPT-LOSS" if may_be_stuck else text
+
+    def wait_for_voters(self) -> str:
+        """Return the text for a node that needs a vote, with the remedy that loses nothing first."""
+        text = f"waiting for a majority of {self.voters_name()}"
+        if not self.voting.lacks_voters():
+            return text
+        absent = [one.address for one in self.voting.absent_members() if one.node != self.in_sync.myself.node]
+        remedy = f"If they have lost their files: start {' and '.join(absent)}. " if absent else ""
+        return f"{text}. {remedy}Only if these servers are gone for good: FAILOVER ACCEPT-LOSS"
 
     def voters_name(self) -> str:
         return "the voting nodes" if self.voting.has_node_voters() or self.voting.wants_nodes() else "the sentinels"

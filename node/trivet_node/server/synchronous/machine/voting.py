@@ -29,6 +29,7 @@ from trivet_wire.record.messages import (
     is_node,
     later,
     member_nodes,
+    members_of,
     version_of,
     voter_id,
 )
@@ -207,8 +208,12 @@ class Voting:
         return self._lost_ms >= _SENTINELS_WAIT_MS
 
     def members_can_decide(self) -> bool:
-        members = member_nodes(self.decided())
-        return self.lacks_voters() and bool(members) and members <= {one.member for one in self._latest(of_nodes=True)}
+        return self.lacks_voters() and bool(members_of(self.decided())) and not self.absent_members()
+
+    def absent_members(self) -> list[Member]:
+        """Return the members that have not offered their vote to this node."""
+        present = {report.member for report in self._latest(of_nodes=True)}
+        return [member for member in members_of(self.decided()) if member.node not in present]
 
     def sentinels_obstacle(self, now_ms: int) -> str:
         """Return why the sentinels cannot become the voters now; empty if they can."""
