@@ -64,7 +64,8 @@ class _Top:
     _pause: trio.CancelScope = attrs.field(factory=trio.CancelScope, init=False)
 
     async def run(self, once: bool) -> None:
-        with unwrap_group(*SERVER_ERRORS):
+        # The console raises SystemExit if its pipe is closed.
+        with unwrap_group(SystemExit, *SERVER_ERRORS):
             async with until_signal() as scope, open_monitor(self.target.entries, self.target.options) as monitor:
                 if once:
                     await self._print_once(monitor)

@@ -201,6 +201,17 @@ def test_h_shows_hot_keys_and_q_quits(cluster: LocalCluster) -> None:
             os.close(end)
 
 
+def test_a_closed_pipe_ends_top_without_a_message(cluster):
+    reader, writer = os.pipe()
+    os.close(reader)
+    command = [*TRIVET, "top", f"{HOST}:{cluster.nodes[0].port}", "--once"]
+    with os.fdopen(writer) as pipe:
+        result = subprocess.run(
+            command, stdout=pipe, stderr=subprocess.PIPE, env=environment(), timeout=60, check=False
+        )
+    assert (result.returncode, result.stderr) == (1, b"")
+
+
 def test_a_wrong_password_is_an_error(cluster: LocalCluster) -> None:
     for command in ("top", "metrics"):
         arguments = [command, f"{HOST}:{cluster.nodes[0].port}", "--password", "wrong"]
