@@ -250,3 +250,57 @@ def test_the_mode_gives_way_to_a_handover_to_a_server_that_cannot_be_a_member(si
     system.expect(lambda: outsider.is_primary, "the handover")
     system.wait_until_whole()
     assert increment(system, outsider) == counter.acknowledged[-1] + 1
+
+
+@pytest.mark.parametrize("setting", [("appendonly", "no"), ("replica-read-only", "no")])
+def test_the_mode_gives_way_to_a_setting_that_excludes_it(simulate, setting):
+    system = simulate(BY_HAND)
+    primary, _ = system.nodes
+    assert increment(system, primary) == 1
+    system.change_mode("async")
+    for node in system.nodes:
+        assert system.call(node, "CONFIG", "SET", *setting) == b"OK"
+    system.world.run(10_000)
+    assert setting[0] in system.info(primary)["sync_reason"]
+    assert increment(system, primary) == 2
+    configure(system, system.nodes, setting[0], "yes")
+    run_until_info(system, primary, sync_state="active", sync_members="2")
+
+
+@pytest.mark.parametrize("command", [("CONFIG", "SET", "appendonly", "no"), ("REPLICAOF", "10.9.9.9", NODE_PORT)])
+def test_a_command_that_excludes_the_mode_is_refused_while_the_mode_cannot_end(simulate, command):
+    system = simulate(BY_HAND)
+    primary, replica = system.nodes
+    for server in (*system.sentinels, replica):
+        server.kill()
+    assert "Nothing has changed" in str(system.call(primary, *command, limit_ms=5000))
+    system.heal()
+    system.wait_until_whole()
+    run_until_info(system, primary, sync_state="active", sync_members="2")
+    assert primary.server.config.appendonly
+
+
+@pytest.mark.xfail(strict=True, reason="a member cannot ask its primary to remove it")
+def test_a_replica_can_switch_its_file_off_before_its_primary(simulate):
+    system = simulate(BY_HAND)
+    assert system.call(system.nodes[1], "CONFIG", "SET", "appendonly", "no", limit_ms=5000) == b"OK"
+
+
+@pytest.mark.xfail(strict=True, reason="a replica cannot ask the other members for their votes")
+def test_a_promotion_needs_no_sentinel_while_all_members_run(simulate):
+    system = simulate(BY_HAND)
+    for sentinel in system.sentinels:
+        demand(system, sentinel, "SENTINEL", "REMOVE", GROUP)
+    assert system.call(system.nodes[1], "REPLICAOF", "NO", "ONE", limit_ms=5000) == b"OK"
+
+
+@pytest.mark.xfail(strict=True, reason="a member without voters accepts REPLICAOF, and needs them to undo it")
+def test_a_restarted_primary_without_voters_can_undo_replicaof(simulate):
+    system = simulate(BY_HAND)
+    primary, _ = system.nodes
+    for server in (*system.sentinels, primary):
+        server.kill()
+    primary.start()
+    system.world.run(2000)
+    if system.call(primary, "REPLICAOF", primary.address, NODE_PORT + 1, limit_ms=5000) == b"OK":
+        assert system.call(primary, "REPLICAOF", "NO", "ONE", limit_ms=5000) == b"OK"

@@ -358,3 +358,13 @@ def test_sentinels_take_the_votes_over_and_the_nodes_take_them_back(system):
     for node in system.nodes:
         run_until_info(system, node, sync_voter_kind="nodes")
     assert increment(system, fail_over(system)) == 1
+
+
+def test_all_nodes_can_switch_their_files_off_if_the_primaries_begin(system):
+    primaries = list(filter(leads, system.nodes))
+    system.change_mode("async")
+    for node in sorted(system.nodes, key=lambda node: node not in primaries):
+        assert system.call(node, "CONFIG", "SET", "appendonly", "no") == b"OK"
+    system.world.run(10_000)
+    system.wait_until_whole()
+    assert all("appendonly" in system.info(node)["sync_reason"] for node in primaries)

@@ -1,5 +1,6 @@
 """CONFIG. config/settings.py lists the settings. (Redis: group "server"; config.c.)"""
 
+from functools import partial
 from typing import Any, Final
 
 from trivet_node.clients.client import Client
@@ -17,7 +18,7 @@ from trivet_node.server.connections import shared_events
 from trivet_node.server.persistence import aof, aof_history
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
-from trivet_node.server.synchronous import orders
+from trivet_node.server.synchronous import mode, orders
 from trivet_wire import errors
 from trivet_wire.config_text import to_bytes, to_text
 from trivet_wire.glob import glob_match
@@ -58,6 +59,22 @@ def set_(server: Server, client: Client, arguments: list[bytes]) -> None:
             values[row.attribute] = row.parse(_split_words(row, to_text(text)), before[row.attribute])
         except SettingError as error:
             raise CommandError(to_bytes(_FAILED % (name, error))) from error
+    finish = partial(_set_values, server, client, rows, values)
+    if not (_excludes_sync(server, values, before) and orders.end_unchosen_mode(server, client, finish)):
+        finish()
+        synchronous.advance(server)
+
+
+def _excludes_sync(server: Server, values: dict[str, Any], before: dict[str, Any]) -> bool:
+    concerned = [attribute for attribute in values if attribute in ATTRIBUTES]
+    _assign(server, values, concerned)
+    conflict = sync_conflict(server.config)
+    _assign(server, before, concerned)
+    return conflict != "" and "replication_mode" not in values
+
+
+def _set_values(server: Server, client: Client, rows: list[tuple[str, Setting]], values: dict[str, Any]) -> None:
+    before = {attribute: getattr(server.config, attribute) for attribute in values}
     failure = _apply(server, values, before)
     if failure is not None:
         attribute, reason = failure
@@ -68,7 +85,6 @@ def set_(server: Server, client: Client, arguments: list[bytes]) -> None:
     if "replication_mode" in values:
         orders.note_named_mode(server)
     _warn_without_effect(server, rows)
-    synchronous.advance(server)
     if "requirepass" in values:
         auto_save(server)
     client.reply.ok()
@@ -161,7 +177,10 @@ def _sync_failure(server: Server, changed: list[str]) -> tuple[str, str] | None:
         return None
     reason = sync_conflict(server.config)
     if reason and "replication_mode" not in changed:
-        reason += ". First set replication-mode async on all nodes of the shard"
+        is_named = mode.is_chosen(server) or server.role.is_primary
+        reason += ". First set " + (
+            "replication-mode async on all nodes of the shard" if is_named else "it on the primary"
+        )
     if not reason and "replication_mode" in changed and not machine.members():
         reason = orders.missing_sentinels(server)
     return (concerned[0], reason) if reason else None

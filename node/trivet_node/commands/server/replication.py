@@ -89,10 +89,10 @@ def _become_replica(server: Server, client: Client, arguments: list[bytes]) -> N
     if port is None or not 0 <= port <= _PORT_MAX:
         raise CommandError(b"ERR Invalid master port")
     host = arguments[1].decode(errors="surrogateescape")
-    if server.synchronous.in_sync.state is State.LEADS:
-        orders.step_down(server, client, partial(_replicate, server, client, host, port))
-    else:
+    if server.synchronous.in_sync.state is not State.LEADS:
         _replicate(server, client, host, port)
+    elif not orders.end_unchosen_mode(server, client, partial(_replicate, server, client, host, port)):
+        raise CommandError(b"ERR This node is the primary of an in-sync set. Use FAILOVER, or replication-mode async")
 
 
 def _replicate(server: Server, client: Client, host: str, port: int) -> None:

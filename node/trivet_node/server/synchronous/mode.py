@@ -57,9 +57,11 @@ def gives_way(server: Server, now_ms: int) -> bool:
     machine, voting = server.synchronous, server.synchronous.voting
     if server.role.is_replica or not machine.is_mode_adopted or machine.is_shard_mode_chosen:
         return False
+    if now_ms < machine.gives_way_until_ms:
+        return True
     if server.cluster is not None and voting.has_node_voters():
         return not bus.has_enough_nodes(server.cluster.state)
-    return now_ms < machine.gives_way_until_ms or (voting.lacks_voters_for_long() and _other_sentinels(server) != 0)
+    return voting.lacks_voters_for_long() and _other_sentinels(server) != 0
 
 
 def why_no_member(replica: Replica) -> str:
@@ -83,7 +85,7 @@ def _obstacle(server: Server, now_ms: int) -> str:
     """Return why this primary does not begin the mode by itself; empty if it does."""
     machine = server.synchronous
     if now_ms < machine.gives_way_until_ms:
-        return "an operator changes the primary"
+        return "an operator's command has ended the mode"
     return sync_conflict(server.config) or _obstacle_of_nodes(server) or _obstacle_of_voters(server, now_ms)
 
 

@@ -18,8 +18,8 @@ _NO_MAJORITY: Final = (
     b"good, FAILOVER ACCEPT-LOSS makes this node the only member, and loses what another primary has acknowledged since"
 )
 _OTHER_WINNER: Final = b"ERR The voters of this shard have decided against this node. ROLE shows its primary"
-_STILL_PRIMARY: Final = (
-    b"ERR This node is still the primary, because its members and voters have not agreed to end synchronous "
+_NOT_ENDED: Final = (
+    b"ERR Nothing has changed, because the members and voters of this primary have not agreed to end synchronous "
     b"replication. Try again when they run. If they are gone for good, first send FAILOVER ACCEPT-LOSS"
 )
 
@@ -67,16 +67,23 @@ def _require_disk(server: Server) -> None:
         raise CommandError(f"MISCONF This node cannot write its files: {reason}".encode())
 
 
-def step_down(server: Server, client: Client, become_replica: Callable[[], None]) -> None:
-    """End the mode of this serving primary, and then call `become_replica`, which replies. Raises CommandError."""
-    if mode.is_chosen(server) or not role_waits.may_wait(server, client):
-        raise CommandError(b"ERR This node is the primary of an in-sync set. Use FAILOVER, or replication-mode async")
+def end_unchosen_mode(server: Server, client: Client, finish: Callable[[], None]) -> bool:
+    """End the mode of a serving primary, and then call `finish`, which replies. Return False if it may not end."""
     in_sync = server.synchronous.in_sync
+    if in_sync.state is not State.LEADS or mode.is_chosen(server) or not role_waits.may_wait(server, client):
+        return False
+
+    def reply() -> None:
+        mode.adopt(server, facts.now_ms(server))
+        try:
+            finish()
+        except CommandError as error:
+            client.reply.error(error.text)
+
     server.synchronous.give_way(facts.now_ms(server) + role_waits.WAIT_MS)
-    server.blocking.block(
-        RoleWait(server, client, lambda: in_sync.state is not State.LEADS, become_replica, _STILL_PRIMARY)
-    )
+    server.blocking.block(RoleWait(server, client, lambda: in_sync.state is not State.LEADS, reply, _NOT_ENDED))
     server.tick_soon()
+    return True
 
 
 def leave_cluster(server: Server) -> None:

@@ -1,11 +1,12 @@
-"""Clients whose command changes a role at once in Redis, and needs a vote here. The reply waits for its outcome."""
+"""Clients whose command acts at once in Redis, and needs a vote here. The reply waits for its outcome."""
 
 from collections.abc import Callable
 from typing import Final
 
 from trivet_node.clients.blocking import Wait
-from trivet_node.clients.client import IN_TRANSACTION, Client
+from trivet_node.clients.client import IN_TRANSACTION, SILENT, Client
 from trivet_node.server.state import Server
+from trivet_node.server.synchronous.output_commit import let_pass
 
 WAIT_MS: Final = 3000
 
@@ -23,7 +24,12 @@ class RoleWait(Wait):
         self._late_error = late_error
 
     def time_out(self) -> None:
-        self.client.reply.error(self._late_error)
+        client = self.client
+        if not self.skips_reply and client.flags & SILENT == 0:
+            begin = len(client.reply)
+            client.reply.error(self._late_error)
+            # The members may be gone, and the error says what to do then.
+            let_pass(client, begin)
 
 
 def may_wait(server: Server, client: Client) -> bool:
