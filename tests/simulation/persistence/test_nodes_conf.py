@@ -154,7 +154,7 @@ def test_a_new_primary_neither_announces_its_epoch_nor_acknowledges_a_write_befo
             replies.append(system.ask(replica, "SET", KEY, "new"))
 
     demand(system, replica, "CLUSTER", "SAVECONFIG")
-    thread = replica.server.drivers.cluster_bus._disk_thread
+    thread = replica.server.drivers.cluster_bus._worker._thread
     start, pieces = thread.start, []
 
     def start_late(work):
@@ -195,7 +195,7 @@ def test_no_output_follows_a_ledger_until_all_members_have_it_on_disk(simulate, 
     (primary, _), (target, _) = system.shards
     node = system.shards[0][member]
     demand(system, node, "CLUSTER", "SAVECONFIG")
-    thread = node.server.drivers.cluster_bus._disk_thread
+    thread = node.server.drivers.cluster_bus._worker._thread
     start = thread.start
 
     def fail():
