@@ -365,7 +365,7 @@ def test_info_has_the_fields_of_redis_in_its_order(tmp_path: Path) -> None:
         redis_primary, redis_replica, primary, replica = servers
         replicate(redis_replica, redis_primary.port)
         replicate(replica, primary.port)
-        of_replicas = ["keeps_files", "copy_state", "replication_mode", "replication_mode_named"]
+        of_replicas = ["keeps_files", "copy_state", "replication_mode", "replication_mode_named", "sync_reason"]
         assert list(info(primary)) == [
             *info(redis_primary),
             "keeps_files",
@@ -373,6 +373,7 @@ def test_info_has_the_fields_of_redis_in_its_order(tmp_path: Path) -> None:
             "last_write_offset",
             "replication_mode",
             "replication_mode_named",
+            "sync_reason",
         ]
         assert list(info(replica)) == [*info(redis_replica), *of_replicas]
         for ours, theirs in ((primary, redis_primary), (replica, redis_replica)):
