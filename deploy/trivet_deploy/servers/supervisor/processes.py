@@ -262,13 +262,14 @@ class _Stop:
 
     def _progress(self, passed_s: float) -> str | None:
         """Return what the process has done since the last look; None if nothing."""
-        before, self._files = self._files, _unfinished_files(self.process.pid) or self._files
+        unfinished = _unfinished_files(self.process.pid)
+        before, self._files = self._files, unfinished or self._files
         if self._files != before:
             self._refusals = 0
             return f"saves its data, and has written {sum(self._files.values()) / 2**20:,.1f} MB"
         answer = self._ask(self.name)
         self._refusals = self._refusals + 1 if answer in (Answer.SERVES, Answer.REWRITES) else 0
-        has_refused = answer in (Answer.NONE, Answer.SERVES) and self._has_refused()
+        has_refused = answer in (Answer.NONE, Answer.SERVES) and not unfinished and self._has_refused()
         # A node forgets a signal that it has refused. It needs another one once its append-only file is complete.
         has_rewritten = answer is Answer.SERVES and self._rewrite_s > 0
         if has_refused or has_rewritten:
@@ -285,7 +286,7 @@ class _Stop:
 
         The signal is not repeated without this evidence, because a second one ends a proxy before it has drained.
         """
-        if self._log is not None and not self._files:
+        if self._log is not None:
             with contextlib.suppress(OSError), self._log.open("rb") as log:
                 log.seek(max(self._log_start_bytes, log.seek(0, os.SEEK_END) - _LOG_END_BYTES))
                 return _PASSING_REFUSAL in log.read()

@@ -108,6 +108,16 @@ def test_a_save_that_stands_still_is_ended_with_an_error(tmp_path, monkeypatch, 
         assert process.wait() == -signal.SIGKILL
 
 
+def test_a_refused_signal_is_repeated_although_the_node_was_seen_writing_a_file(tmp_path, monkeypatch):
+    """A node replaces its manifest when its first append-only file is complete."""
+    monkeypatch.setattr(processes, "PATIENCE_S", 5)
+    monkeypatch.setattr(processes.ProcessId, "output_path", lambda _: tmp_path / "log")
+    refusal = """print("Writing initial AOF, can't exit.", file=open("log", "w"), flush=True)"""
+    with saver(tmp_path, 15, f"os.remove(file.name); file.close(); {refusal}; signal.sigwait([15])") as process:
+        assert stop_all({"node": identify(process.pid)}, lambda _: None) == {}
+        assert process.wait() == 0
+
+
 def test_a_pause_has_begun_when_the_call_returns():
     with subprocess.Popen([sys.executable, "-S", "-c", "while True: pass"]) as child:
         process = identify(child.pid)
