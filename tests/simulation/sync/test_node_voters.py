@@ -152,6 +152,22 @@ def test_voters_are_spread_over_the_hosts(simulate):
         assert sorted(node.settings["host-id"] for node in voting_nodes(system, primary)) == ["x", "y", "z"]
 
 
+def test_a_node_that_has_asked_for_votes_as_an_empty_primary_can_take_over_as_a_replica(system):
+    """Its first shard never begins the mode, because one node does not answer."""
+    primary, late = system.nodes[0], system.shards[2][1]
+    node = system.add_node(system.shards[0])
+    node.start()
+    system.expect(lambda: node.is_ready, "its start")
+    late.pause()
+    demand(system, node, "CONFIG", "SET", "replication-mode", "sync")
+    demand(system, node, "CLUSTER", "MEET", primary.address, NODE_PORT)
+    system.expect(lambda: len(node.server.synchronous.voting.links()) >= 6, "the reports on its first shard")
+    demand(system, node, "CLUSTER", "REPLICATE", primary.state.myself.id)
+    late.resume()
+    run_until_info(system, node, sync_is_member="1")
+    demand(system, node, "CLUSTER", "FAILOVER", "FORCE")
+
+
 def test_removed_nodes_are_replaced_as_voters(system):
     replicas = [replica for _, replica in system.shards]
     for replica in replicas[1:]:

@@ -293,6 +293,8 @@ class System:
             fields = dict(in_sync_fields(node.server))
             if (found := (fields.get("sync_state"), fields.get("sync_is_member"))) != wanted:
                 return f"{node.name} has sync_state:{found[0]} and sync_is_member:{found[1]}"
+            if self.mode == "sync" and not without and not node.server.synchronous.voting.has_majority():
+                return f"{node.name} could not take over, because it lacks the reports of most voters"
         return ""
 
     def _defect_of_nodes(self, nodes: list[SimulatedNode]) -> str:

@@ -69,7 +69,7 @@ def ask_voters(server: Server, state: ClusterState, now_ms: int) -> list[int]:
 
 
 def _without_report(server: Server, nodes: list[ClusterNode]) -> list[ClusterNode]:
-    reporting = server.synchronous.voting.links()
+    reporting = server.synchronous.voting.reporting_links()
     return [node for node in nodes if not node.link or -node.link not in reporting]
 
 

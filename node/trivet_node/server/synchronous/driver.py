@@ -243,13 +243,14 @@ def _observe_voters(server: Server) -> None:
     machine, voting, now_ms = server.synchronous, server.synchronous.voting, facts.now_ms(server)
     clients = [server.clients.get(link) for link in voting.links() if link > 0]
     links = [one.id for one in clients if one is not None and one.flags & CLOSING == 0]
+    voting.note_shard(facts.shard_id(server))
     if machine.belongs_to(facts.shard_id(server)):
         links += [] if server.cluster is None else bus.ask_voters(server, server.cluster.state, now_ms)
         if machine.needs_own_vote():
             links.append(OWN_LINK)
-            if not voting.has_report(OWN_LINK):
+            if OWN_LINK not in voting.reporting_links():
                 voting.ask(OWN_LINK)
-    voting.observe(facts.shard_id(server), links, now_ms)
+    voting.observe(links, now_ms)
     if server.cluster is None:
         link = server.role.link
         is_needed = link is not None and link.is_recent and voting.lacks_voters() and machine.in_sync.is_listed()

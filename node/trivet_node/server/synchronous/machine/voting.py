@@ -12,7 +12,7 @@ Sentinels are the voters wherever there are enough of them, and otherwise the no
 trivet_wire/record/proposer.py runs Paxos. The outcome of a proposal is the next change of decided().
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from random import Random
 from typing import Final, NamedTuple
 
@@ -69,9 +69,12 @@ class Voting:
         self._proposed: Record | None = None
         self._pushes: list[Push] = []
 
-    def observe(self, shard_id: str, open_links: Iterable[int], now_ms: int) -> None:
-        """Forget the voters whose links have closed. Only reports about `shard_id` count."""
+    def note_shard(self, shard_id: str) -> None:
+        """From now on, only reports about this shard count."""
         self._shard_id = shard_id
+
+    def observe(self, open_links: Iterable[int], now_ms: int) -> None:
+        """Forget the voters whose links have closed."""
         still_open = set(open_links)
         self._reports = {key: report for key, report in self._reports.items() if key[0] in still_open}
         if self.decided() is None or self.has_majority():
@@ -176,8 +179,9 @@ class Voting:
     def links(self) -> list[int]:
         return [link for link, _ in self._reports]
 
-    def has_report(self, link: int) -> bool:
-        return link in self._connections()
+    def reporting_links(self) -> Collection[int]:
+        """Return the links with a report about this shard. The others may still report on the node's former shard."""
+        return self._connections().keys()
 
     def has_node_voters(self) -> bool:
         decided = self.decided()

@@ -68,7 +68,7 @@ class Node:
         return self
 
     def lose_sentinels(self):
-        self.voting.observe("", [], 0)
+        self.voting.observe([], 0)
 
     def step(self, **changes):
         self._observe(**changes)

@@ -73,7 +73,7 @@ def test_a_sentinel_does_not_become_a_voter_by_connecting():
 def test_a_first_version_does_not_shrink_to_two_voters_when_one_leaves():
     voting = connected(None)
     voting.propose(voting.first(A, Random(1), 0))
-    voting.observe("", [0, 1], 0)
+    voting.observe([0, 1], 0)
     assert outcome(voting) is None
 
 
