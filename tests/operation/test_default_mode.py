@@ -152,6 +152,7 @@ def test_a_cluster_without_sentinels_is_durable_while_three_nodes_can_vote(site)
     wait_until(lambda: durability(site) == {("sync", "always", "3")}, TIMEOUT_S, "all nodes know the members")
     check = ("cluster", "check", "--ignore=one-host")
     wait_until(lambda: "no problems" in site.trivet(*check, status=None), TIMEOUT_S, "the check passes")
+    assert "sentinel" not in site.trivet("status", primary(site))
     leaver = next(node.address for node in site.plan.nodes if node.address != primary(site))
     assert "can lose" in site.trivet("cluster", "remove-node", leaver, primary(site), "--yes")
     assert durability(site, [node.address for node in site.nodes()]) == {("async", "always", None)}

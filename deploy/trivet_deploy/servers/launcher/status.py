@@ -15,6 +15,7 @@ from trivet_deploy.model.info import (
     average_wait_ms,
     can_write,
     expiring,
+    has_node_voters,
     lost_sentinels,
     member_addresses,
     member_count,
@@ -103,7 +104,7 @@ def statuses_in(sample: FleetSample) -> list[ServerStatus]:
         rows.append(row if server.problem else _described(row, server))
     if not sample.nodes:
         rows.append(ServerStatus("-", 0, None, "node", "-", _NOT_FOUND))
-    elif not sample.sentinels and any(member_count(node.info) for node in sample.nodes):
+    elif not sample.sentinels and any(member_count(one.info) and not has_node_voters(one.info) for one in sample.nodes):
         # A node does not know its sentinels, and an idle one does not notice that they have stopped.
         rows.append(ServerStatus("-", 0, None, "sentinel", "-", _NOT_FOUND))
     return rows
