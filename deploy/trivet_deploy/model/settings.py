@@ -119,7 +119,10 @@ class Configuration:
         """Return the settings that decide when and by whom a primary of a cluster is replaced."""
         down_after_ms = self.shape.down_after_ms
         if not self.shape.sentinels:
-            return {"cluster-node-timeout": down_after_ms, "cluster-replica-no-failover": "no"}
+            # With an isolation timeout, nodes that vote derive no shorter limits.
+            fixed: Settings = {"cluster-isolation-timeout": 0 if self.shape.derives_limits else down_after_ms}
+            settings: Settings = {"cluster-node-timeout": down_after_ms, "cluster-replica-no-failover": "no"}
+            return settings | fixed if self.is_sync else settings
         # The sentinels' failover must end before the nodes mark the primary as failed, which would stop all shards.
         # A primary that is cut off must refuse writes by the time that the sentinels replace it.
         node_timeout_ms, isolation_ms = 5 * down_after_ms // 2, down_after_ms
@@ -164,7 +167,9 @@ SHIPPED: Final = {
         attrs.evolve(_PAIR, down_after_ms=1000), Purpose.COMPOSE, is_sync=True, has_proxy=True
     ),
     # The nodes vote, and keep the node timeout of the image. As in Compose, `trivet form` names their mode.
-    "deploy/kubernetes": Configuration(Shape(sentinels=0, down_after_ms=5000), Purpose.KUBERNETES, is_sync=True),
+    "deploy/kubernetes": Configuration(
+        attrs.evolve(_CLUSTER, sentinels=0, down_after_ms=5000), Purpose.KUBERNETES, is_sync=True
+    ),
     "deploy/kubernetes-sync/cluster": Configuration(_CLUSTER, Purpose.KUBERNETES, is_sync=True),
     "deploy/kubernetes-sync/proxy": Configuration(_ONE_PRIMARY, Purpose.KUBERNETES, is_sync=True, has_proxy=True),
     "trivet configure": Configuration(_CLUSTER, Purpose.PRODUCTION, is_sync=True),

@@ -7,6 +7,7 @@ None counts for the offset. Servers that do not know the words after `ACK offset
     REPLCONF LEASE -1 GIVES-UP ""                                   Farewell.GIVES_UP
     REPLCONF ACK offset [status name [ASKED number [LEASE ms]]]     Acknowledgement
     REPLCONF ACK offset [FACK offset] JOINS readiness               Acknowledgement of a replica that is no member
+    REPLCONF END-MODE condition                                     EndRequest of a replica
 
 Nodes of 0.11 read SLOTS and FOR by their position, so a question has all its options or none.
 """
@@ -66,6 +67,17 @@ class Farewell(Enum):
 
     def encode(self) -> bytes:
         return encode_command([b"REPLCONF", b"LEASE", b"%d" % NO_QUESTION, self.value, b""])
+
+
+class EndRequest(Enum):
+    """An operator's command needs the end of a mode that no user has chosen."""
+
+    ALWAYS = b"ALWAYS"
+    # With voters, the command needs no end.
+    WITHOUT_VOTERS = b"WITHOUT-VOTERS"
+
+    def encode(self) -> bytes:
+        return encode_command([b"REPLCONF", b"END-MODE", self.value])
 
 
 @final

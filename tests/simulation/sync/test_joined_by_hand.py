@@ -252,13 +252,14 @@ def test_the_mode_gives_way_to_a_handover_to_a_server_that_cannot_be_a_member(si
     assert increment(system, outsider) == counter.acknowledged[-1] + 1
 
 
+@pytest.mark.parametrize("step", [1, -1], ids=["primary first", "replica first"])
 @pytest.mark.parametrize("setting", [("appendonly", "no"), ("replica-read-only", "no")])
-def test_the_mode_gives_way_to_a_setting_that_excludes_it(simulate, setting):
+def test_the_mode_gives_way_to_a_setting_that_excludes_it(simulate, setting, step):
     system = simulate(BY_HAND)
     primary, _ = system.nodes
     assert increment(system, primary) == 1
     system.change_mode("async")
-    for node in system.nodes:
+    for node in system.nodes[::step]:
         assert system.call(node, "CONFIG", "SET", *setting) == b"OK"
     system.world.run(10_000)
     assert setting[0] in system.info(primary)["sync_reason"]
@@ -280,27 +281,62 @@ def test_a_command_that_excludes_the_mode_is_refused_while_the_mode_cannot_end(s
     assert primary.server.config.appendonly
 
 
-@pytest.mark.xfail(strict=True, reason="a member cannot ask its primary to remove it")
-def test_a_replica_can_switch_its_file_off_before_its_primary(simulate):
+def test_a_replica_cannot_switch_its_file_off_while_its_primary_may_count_on_it(simulate):
     system = simulate(BY_HAND)
-    assert system.call(system.nodes[1], "CONFIG", "SET", "appendonly", "no", limit_ms=5000) == b"OK"
+    primary, replica = system.nodes
+    system.world.cut([replica], system.servers)
+    assert "Nothing has changed" in str(system.call(replica, "CONFIG", "SET", "appendonly", "no", limit_ms=5000))
+    assert replica.server.config.appendonly
+    assert leads(primary)
 
 
-@pytest.mark.xfail(strict=True, reason="a replica cannot ask the other members for their votes")
-def test_a_promotion_needs_no_sentinel_while_all_members_run(simulate):
+def test_a_mode_that_a_user_has_named_for_the_primary_does_not_give_way_to_a_replica(simulate):
     system = simulate(BY_HAND)
+    primary, replica = system.nodes
+    configure(system, [primary], "replication-mode", "sync")
+    for request in [("CONFIG", "SET", "appendonly", "no"), ("REPLICAOF", "NO", "ONE")]:
+        for sentinel in system.sentinels:
+            sentinel.kill()
+        assert "ERR" in str(system.call(replica, *request, limit_ms=5000))
+        assert system.info(primary)["sync_members"] == "2"
+
+
+@pytest.mark.parametrize("shape", [BY_HAND, THREE_NODES], ids=["two members", "three members"])
+@pytest.mark.parametrize("pause_ms", [0, 3000])
+def test_a_promotion_needs_no_sentinel_while_all_members_run(simulate, shape, pause_ms):
+    system = simulate(shape)
+    primary, replica = system.nodes[:2]
+    assert increment(system, primary) == 1
     for sentinel in system.sentinels:
         demand(system, sentinel, "SENTINEL", "REMOVE", GROUP)
-    assert system.call(system.nodes[1], "REPLICAOF", "NO", "ONE", limit_ms=5000) == b"OK"
+    system.world.run(pause_ms)
+    system.change_mode("async")
+    assert system.call(replica, "REPLICAOF", "NO", "ONE", limit_ms=5000) == b"OK"
+    assert increment(system, replica) == 2
 
 
-@pytest.mark.xfail(strict=True, reason="a member without voters accepts REPLICAOF, and needs them to undo it")
-def test_a_restarted_primary_without_voters_can_undo_replicaof(simulate):
+def test_the_mode_does_not_give_way_to_a_promotion_while_the_primary_has_its_voters(simulate):
     system = simulate(BY_HAND)
-    primary, _ = system.nodes
+    primary, replica = system.nodes
+    system.world.cut([replica], system.sentinels)
+    system.world.run(10_000)
+    assert "have not agreed" in str(system.call(replica, "REPLICAOF", "NO", "ONE", limit_ms=5000))
+    assert (replica.is_primary, logged_at(primary, "Synchronous replication has ended")) == (False, [])
+
+
+@pytest.mark.parametrize("has_followed", [False, True])
+def test_an_operator_promotes_a_primary_that_has_restarted_without_its_sentinels(simulate, has_followed):
+    system = simulate(BY_HAND)
+    primary, replica = system.nodes
+    assert increment(system, primary) == 1
     for server in (*system.sentinels, primary):
         server.kill()
     primary.start()
     system.world.run(2000)
-    if system.call(primary, "REPLICAOF", primary.address, NODE_PORT + 1, limit_ms=5000) == b"OK":
-        assert system.call(primary, "REPLICAOF", "NO", "ONE", limit_ms=5000) == b"OK"
+    if has_followed:
+        demand(system, primary, "REPLICAOF", primary.address, NODE_PORT + 1)
+    system.change_mode("async")
+    assert system.call(primary, "REPLICAOF", "NO", "ONE", limit_ms=5000) == b"OK"
+    assert increment(system, primary) == 2
+    system.wait_until_whole(without=frozenset(system.sentinels))
+    assert system.call(replica, "GET", KEY) == b"2"

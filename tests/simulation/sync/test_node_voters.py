@@ -8,6 +8,7 @@ import pytest
 from tests.simulation.operating import KEY, Counter, demand, logged_at, run_until_info
 from tests.simulation.sync.stage import leads
 from trivet_deploy.internal.selftest.system import Deployment, System
+from trivet_deploy.model.settings import Configuration, Purpose, Shape
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedSentinel
 from trivet_wire.record.messages import voter_id
 
@@ -95,11 +96,19 @@ def test_a_process_that_stops_briefly_keeps_its_role(system):
     assert (leads(primary), counter.errors) == (True, [])
 
 
-def test_a_raised_node_timeout_replaces_both_limits(simulate):
-    system = simulate(attrs.evolve(SIX_NODES, settings={"cluster-node-timeout": 20_000}))
+def chosen_for_trivet_up(down_after_ms):
+    shape = Shape(sentinels=0, down_after_ms=down_after_ms)
+    return Configuration(shape, Purpose.LOCAL, is_sync=True).failover_settings()
+
+
+@pytest.mark.parametrize(
+    ("settings", "limit_ms"), [({"cluster-node-timeout": 20_000}, 20_000), (chosen_for_trivet_up(4000), 4000)]
+)
+def test_a_time_that_a_user_has_chosen_replaces_both_limits(simulate, settings, limit_ms):
+    system = simulate(attrs.evolve(SIX_NODES, settings=settings))
     primary, replica = system.shards[0]
     system.world.cut([primary], system.world.machines)
-    system.world.run(15_000)
+    system.world.run(limit_ms * 3 // 4)
     assert not replica.is_primary
     system.expect(lambda: leads(replica), "a failover", 8000)
 
@@ -376,10 +385,11 @@ def test_sentinels_take_the_votes_over_and_the_nodes_take_them_back(system):
     assert increment(system, fail_over(system)) == 1
 
 
-def test_all_nodes_can_switch_their_files_off_if_the_primaries_begin(system):
+@pytest.mark.parametrize("replicas_begin", [False, True])
+def test_all_nodes_can_switch_their_files_off(system, replicas_begin):
     primaries = list(filter(leads, system.nodes))
     system.change_mode("async")
-    for node in sorted(system.nodes, key=lambda node: node not in primaries):
+    for node in sorted(system.nodes, key=lambda node: node not in primaries, reverse=replicas_begin):
         assert system.call(node, "CONFIG", "SET", "appendonly", "no") == b"OK"
     system.world.run(10_000)
     system.wait_until_whole()

@@ -19,7 +19,13 @@ from trivet_node.replication.handshake import (
     OWN_DATA,
     WRONG_NODE,
 )
-from trivet_node.replication.member_messages import Farewell, Question, parse_acknowledgement, parse_from_primary
+from trivet_node.replication.member_messages import (
+    EndRequest,
+    Farewell,
+    Question,
+    parse_acknowledgement,
+    parse_from_primary,
+)
 from trivet_node.replication.replicas import Replica
 from trivet_node.server import shutdown
 from trivet_node.server.failover import failover, promotion, recovery
@@ -27,7 +33,7 @@ from trivet_node.server.replication import sync
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_node.server.synchronous import handshake as sync_handshake
-from trivet_node.server.synchronous import questions
+from trivet_node.server.synchronous import orders, questions
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
 from trivet_wire.config_text import to_bytes, to_text, words_of
@@ -58,6 +64,11 @@ def replconf(server: Server, client: Client, arguments: list[bytes]) -> None:
             return
         if option == b"record":
             _receive_report(server, client, value)
+            return
+        if option == b"end-mode" and client.flags & REPLICA != 0:
+            # The link of a replica takes no reply, so a condition that this release does not know is the narrower one.
+            is_always = value == EndRequest.ALWAYS.value
+            orders.receive_end_request(server, EndRequest.ALWAYS if is_always else EndRequest.WITHOUT_VOTERS)
             return
         if option == b"order":
             promotion.receive_order(client, value)

@@ -3,6 +3,8 @@
 from functools import partial
 from typing import Any, Final
 
+import attrs
+
 from trivet_node.clients.client import Client
 from trivet_node.clients.limits import is_enabled_for
 from trivet_node.command import ADMIN, LOADING, NOSCRIPT, STALE, Command, CommandError, container
@@ -18,7 +20,7 @@ from trivet_node.server.connections import shared_events
 from trivet_node.server.persistence import aof, aof_history
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
-from trivet_node.server.synchronous import mode, orders
+from trivet_node.server.synchronous import orders
 from trivet_wire import errors
 from trivet_wire.config_text import to_bytes, to_text
 from trivet_wire.glob import glob_match
@@ -52,25 +54,23 @@ def set_(server: Server, client: Client, arguments: list[bytes]) -> None:
     if len(arguments) % 2:
         raise CommandError(errors.SYNTAX)
     rows = _changeable_settings(server, client, arguments[2::2])
-    before = {row.attribute: getattr(server.config, row.attribute) for _, row in rows}
     values: dict[str, Any] = {}
     for (name, row), text in zip(rows, arguments[3::2], strict=True):
         try:
-            values[row.attribute] = row.parse(_split_words(row, to_text(text)), before[row.attribute])
+            values[row.attribute] = row.parse(_split_words(row, to_text(text)), getattr(server.config, row.attribute))
         except SettingError as error:
             raise CommandError(to_bytes(_FAILED % (name, error))) from error
     finish = partial(_set_values, server, client, rows, values)
-    if not (_excludes_sync(server, values, before) and orders.end_unchosen_mode(server, client, finish)):
+    if not (_excludes_sync(server, values) and orders.end_unchosen_mode(server, client, finish)):
         finish()
         synchronous.advance(server)
 
 
-def _excludes_sync(server: Server, values: dict[str, Any], before: dict[str, Any]) -> bool:
-    concerned = [attribute for attribute in values if attribute in ATTRIBUTES]
-    _assign(server, values, concerned)
-    conflict = sync_conflict(server.config)
-    _assign(server, before, concerned)
-    return conflict != "" and "replication_mode" not in values
+def _excludes_sync(server: Server, values: dict[str, Any]) -> bool:
+    concerned = {attribute: value for attribute, value in values.items() if attribute in ATTRIBUTES}
+    if not concerned or "replication_mode" in concerned:
+        return False
+    return sync_conflict(attrs.evolve(server.config, **concerned)) != ""
 
 
 def _set_values(server: Server, client: Client, rows: list[tuple[str, Setting]], values: dict[str, Any]) -> None:
@@ -177,10 +177,7 @@ def _sync_failure(server: Server, changed: list[str]) -> tuple[str, str] | None:
         return None
     reason = sync_conflict(server.config)
     if reason and "replication_mode" not in changed:
-        is_named = mode.is_chosen(server) or server.role.is_primary
-        reason += ". First set " + (
-            "replication-mode async on all nodes of the shard" if is_named else "it on the primary"
-        )
+        reason += ". First set replication-mode async on all nodes of the shard"
     if not reason and "replication_mode" in changed and not machine.members():
         reason = orders.missing_sentinels(server)
     return (concerned[0], reason) if reason else None

@@ -34,9 +34,14 @@ def limits(server: Server) -> tuple[int, bool]:
     """Return down-after for nodes as voters, and whether a vanished host gets a shorter limit.
 
     The node timeout is long because a needless asynchronous failover loses writes. It holds if a user has raised it.
+    The isolation timeout is a node's name for a fixed down-after of sentinels, so it always holds.
     """
-    timeout_ms = 0 if server.cluster is None else server.cluster.state.options.node_timeout_ms
-    return (timeout_ms, False) if timeout_ms > _DEFAULT_NODE_TIMEOUT_MS else (min(timeout_ms, _DOWN_AFTER_MS), True)
+    if server.cluster is None:
+        return 0, True
+    options = server.cluster.state.options
+    timeout_ms = options.isolation_timeout_ms or options.node_timeout_ms
+    is_fixed = options.isolation_timeout_ms != 0 or timeout_ms > _DEFAULT_NODE_TIMEOUT_MS
+    return (timeout_ms, False) if is_fixed else (min(timeout_ms, _DOWN_AFTER_MS), True)
 
 
 def obstacle(server: Server) -> str:

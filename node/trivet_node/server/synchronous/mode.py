@@ -2,8 +2,8 @@
 
 follow    The node has `sync` while its shard has members, or may be about to get them.
 begin     A primary begins the mode by itself as soon as nothing speaks against it: see _obstacle().
-give way  A mode that no user has chosen must trap nobody. So the primary ends it if an operator's command needs that,
-          or if it can never have voters again. It begins the mode anew when it can.
+give way  A mode that no user has chosen must trap nobody. So the primary ends it if an operator's command to any
+          node of the shard needs that, or if it can never have voters again. It begins the mode anew when it can.
 
 CONFIG REWRITE stores `sync` only if a user has chosen it for the shard. A primary that has lost its data files then
 does not serve at once, and empty. Otherwise the file stays one that Redis can read.
@@ -52,12 +52,17 @@ def is_chosen(server: Server) -> bool:
     return server.config.replication_mode != "" and (not machine.is_mode_adopted or machine.is_shard_mode_chosen)
 
 
+def may_give_way(server: Server) -> bool:
+    """Return whether this node has the mode, although no user has named it for the node or for its shard."""
+    return server.config.replication_mode == "sync" and not is_chosen(server)
+
+
 def gives_way(server: Server, now_ms: int) -> bool:
     """Return whether this primary must end a mode that no user has chosen."""
     machine, voting = server.synchronous, server.synchronous.voting
-    if server.role.is_replica or not machine.is_mode_adopted or machine.is_shard_mode_chosen:
+    if server.role.is_replica or not may_give_way(server):
         return False
-    if now_ms < machine.gives_way_until_ms:
+    if machine.is_end_requested(now_ms):
         return True
     if server.cluster is not None and voting.has_node_voters():
         return not bus.has_enough_nodes(server.cluster.state)
@@ -83,8 +88,7 @@ def _has_lost_configuration(server: Server) -> bool:
 
 def _obstacle(server: Server, now_ms: int) -> str:
     """Return why this primary does not begin the mode by itself; empty if it does."""
-    machine = server.synchronous
-    if now_ms < machine.gives_way_until_ms:
+    if server.synchronous.is_end_requested(now_ms):
         return "an operator's command has ended the mode"
     return sync_conflict(server.config) or _obstacle_of_nodes(server) or _obstacle_of_voters(server, now_ms)
 

@@ -6,6 +6,10 @@ from typing import Final
 from trivet_node.clients.client import Client
 from trivet_node.cluster.nodes import new_id
 from trivet_node.command import CommandError
+from trivet_node.config.in_sync import sync_conflict
+from trivet_node.replication.member_messages import EndRequest
+from trivet_node.replication.role import Cause
+from trivet_node.server.failover import failover, roles
 from trivet_node.server.persistence import full_disk
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import bus, driver, facts, mode, own_votes, role_waits
@@ -19,13 +23,17 @@ _NO_MAJORITY: Final = (
 )
 _OTHER_WINNER: Final = b"ERR The voters of this shard have decided against this node. ROLE shows its primary"
 _NOT_ENDED: Final = (
-    b"ERR Nothing has changed, because the members and voters of this primary have not agreed to end synchronous "
+    b"ERR Nothing has changed, because the members and voters of this shard have not agreed to end synchronous "
     b"replication. Try again when they run. If they are gone for good, first send FAILOVER ACCEPT-LOSS"
 )
 
 
-def promote(server: Server, client: Client) -> bool:
-    """Ask the voters for the primary's role, and reply. Return False if the mode is off. Raises CommandError."""
+def promote(server: Server, client: Client, without_mode: Callable[[], None] | None = None) -> bool:
+    """Ask the voters for the primary's role, and reply. Return False if the mode is off. Raises CommandError.
+
+    If the voters are gone, only the primary can reach all members. With `without_mode`, it then ends a mode that may
+    give way, and that function promotes this node and replies.
+    """
     in_sync = server.synchronous.in_sync
     driver.advance(server)
     if not in_sync.members():
@@ -33,15 +41,21 @@ def promote(server: Server, client: Client) -> bool:
     require_member(server)
     _require_disk(server)
     in_sync.request_promotion()
+    may_wait = role_waits.may_wait(server, client)
+    if without_mode is not None and may_wait and mode.may_give_way(server):
+        _take_role_back(server)
+        _request_end(server, EndRequest.WITHOUT_VOTERS)
     driver.advance(server)
 
     def reply() -> None:
-        if server.role.is_primary and in_sync.state is not State.FOLLOWS:
+        if without_mode is not None and not in_sync.members():
+            without_mode()
+        elif server.role.is_primary and in_sync.state is not State.FOLLOWS:
             client.reply.ok()
         else:
             client.reply.error(_OTHER_WINNER)
 
-    if in_sync.state is State.PROMOTING and role_waits.may_wait(server, client):
+    if in_sync.state is State.PROMOTING and may_wait:
         wait = RoleWait(server, client, lambda: in_sync.state is not State.PROMOTING, reply, _NO_MAJORITY)
         server.blocking.block(wait)
     else:
@@ -49,13 +63,22 @@ def promote(server: Server, client: Client) -> bool:
     return True
 
 
+def _take_role_back(server: Server) -> None:
+    """Undo a REPLICAOF that the configured primary has got while it waited for its voters. It does not serve yet."""
+    in_sync = server.synchronous.in_sync
+    is_configured = in_sync.configuration is not None and in_sync.configuration.primary == in_sync.myself
+    if is_configured and server.role.is_replica and server.synchronous.voting.lacks_voters():
+        roles.become_primary(server, Cause.REPLICAOF)
+        failover.give_way(server)
+
+
 def accept_loss(server: Server) -> None:
     """Make this node the primary and the only member, without a vote. Raises CommandError."""
     driver.advance(server)
     if not server.synchronous.in_sync.members():
         raise CommandError(b"ERR FAILOVER ACCEPT-LOSS needs a shard with synchronous replication.")
-    if not server.config.appendonly:
-        raise CommandError(b"ERR The shard replicates synchronously, which needs 'appendonly yes'")
+    if conflict := sync_conflict(server.config):
+        raise CommandError(f"ERR This node cannot be a member, because {conflict}".encode())
     _require_disk(server)
     server.synchronous.accept_loss()
     driver.advance(server)
@@ -68,10 +91,14 @@ def _require_disk(server: Server) -> None:
 
 
 def end_unchosen_mode(server: Server, client: Client, finish: Callable[[], None]) -> bool:
-    """End the mode of a serving primary, and then call `finish`, which replies. Return False if it may not end."""
-    in_sync = server.synchronous.in_sync
-    if in_sync.state is not State.LEADS or mode.is_chosen(server) or not role_waits.may_wait(server, client):
+    """Have the shard end its mode, and then call `finish`, which replies. Return False if the caller must go on."""
+    machine = server.synchronous
+    if not (mode.may_give_way(server) and machine.is_shard_synchronous() and role_waits.may_wait(server, client)):
         return False
+    has_led = machine.in_sync.state is State.LEADS
+
+    def is_over() -> bool:
+        return not machine.is_shard_synchronous() or (has_led and machine.in_sync.state is not State.LEADS)
 
     def reply() -> None:
         mode.adopt(server, facts.now_ms(server))
@@ -80,10 +107,23 @@ def end_unchosen_mode(server: Server, client: Client, finish: Callable[[], None]
         except CommandError as error:
             client.reply.error(error.text)
 
-    server.synchronous.give_way(facts.now_ms(server) + role_waits.WAIT_MS)
-    server.blocking.block(RoleWait(server, client, lambda: in_sync.state is not State.LEADS, reply, _NOT_ENDED))
-    server.tick_soon()
+    _request_end(server, EndRequest.ALWAYS)
+    server.blocking.block(RoleWait(server, client, is_over, reply, _NOT_ENDED))
     return True
+
+
+def _request_end(server: Server, request: EndRequest) -> None:
+    link = server.role.link
+    if link is None:
+        receive_end_request(server, request)
+    elif link.client is not None and link.is_recent:
+        link.client.reply.raw(request.encode())
+        server.mark_pending(link.client)
+
+
+def receive_end_request(server: Server, request: EndRequest) -> None:
+    server.synchronous.request_end(request, facts.now_ms(server) + role_waits.WAIT_MS)
+    server.tick_soon()
 
 
 def leave_cluster(server: Server) -> None:

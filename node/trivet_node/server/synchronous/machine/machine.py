@@ -26,6 +26,7 @@ from typing import Final
 
 import attrs
 
+from trivet_node.replication.member_messages import EndRequest
 from trivet_node.server.synchronous.machine.acknowledgements import LEASE_MAX_MS
 from trivet_node.server.synchronous.machine.effects import (
     Acknowledge,
@@ -126,8 +127,8 @@ class SyncMachine:
         self.is_first_start = False
         # The user has named no `replication-mode`, and the node has `sync`. A user has named that for its primary.
         self.is_mode_adopted = self.is_shard_mode_chosen = False
-        # Until then, an operator's command needs the shard to be asynchronous.
-        self.gives_way_until_ms = 0
+        # Until these times, an operator's command needs the shard to be asynchronous.
+        self._end_requests: dict[EndRequest, int] = {}
         # Why this primary does not begin the mode by itself, since when, and what the log has last said.
         self.obstacle, self._obstacle_since_ms, self._logged_obstacle = "", 0, ""
         # Why a primary with the mode has not proposed its first version at the last step.
@@ -211,8 +212,12 @@ class SyncMachine:
     def adopt_mode(self, is_on: bool) -> None:
         self.is_mode_adopted, self.is_shard_mode_chosen = is_on, self.is_shard_mode_chosen and is_on
 
-    def give_way(self, until_ms: int) -> None:
-        self.gives_way_until_ms = until_ms
+    def request_end(self, request: EndRequest, until_ms: int) -> None:
+        self._end_requests[request] = until_ms
+
+    def is_end_requested(self, now_ms: int) -> bool:
+        pending = [request for request, until_ms in self._end_requests.items() if now_ms < until_ms]
+        return EndRequest.ALWAYS in pending or (bool(pending) and self.voting.lacks_voters())
 
     def note_obstacle(self, obstacle: str, now_ms: int, patience_ms: int) -> bool:
         """Return whether the log must name the obstacle now: once, when it has lasted for `patience_ms`."""

@@ -162,7 +162,10 @@ class Voting:
         if proposal is not None and self._needs_first_voters() and not self.first_obstacle(now_ms):
             # Such a version needs all its voters, so it must not name one that has left.
             self.proposer.propose(attrs.evolve(proposal, voters=self._first_voters(now_ms)))
-        request = self.proposer.due_request(now_ms) if may_ask_to_accept or not self.proposer.has_promises() else None
+        # A ballot that cannot reach a quorum would only outbid those of a node that can.
+        is_hopeless = self.lacks_voters() and bool(self.absent_members())
+        may_ask = not is_hopeless and (may_ask_to_accept or not self.proposer.has_promises())
+        request = self.proposer.due_request(now_ms) if may_ask else None
         if request is not None:
             members = member_nodes(self.decided()) if self.proposer.is_for_members() else None
             connections = self._connections().items()
