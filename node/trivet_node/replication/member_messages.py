@@ -7,7 +7,7 @@ None counts for the offset. Servers that do not know the words after `ACK offset
     REPLCONF LEASE -1 GIVES-UP ""                                   Farewell.GIVES_UP
     REPLCONF ACK offset [status name [ASKED number [LEASE ms]]]     Acknowledgement
     REPLCONF ACK offset [FACK offset] JOINS readiness               Acknowledgement of a replica that is no member
-    REPLCONF END-MODE condition                                     EndRequest of a replica
+    REPLCONF END-MODE 1                                             END_REQUEST of a replica
 
 Nodes of 0.11 read SLOTS and FOR by their position, so a question has all its options or none.
 """
@@ -36,6 +36,9 @@ _STATUSES: Final = frozenset([MEMBER, BUSY, FAILED, SAVING])
 READY: Final = b"READY"
 ASYNC: Final = b"ASYNC"
 CONFLICT: Final = b"CONFLICT"
+
+# An operator's command needs the end of a mode that no user has chosen.
+END_REQUEST: Final = encode_command([b"REPLCONF", b"END-MODE", b"1"])
 
 
 @final
@@ -67,17 +70,6 @@ class Farewell(Enum):
 
     def encode(self) -> bytes:
         return encode_command([b"REPLCONF", b"LEASE", b"%d" % NO_QUESTION, self.value, b""])
-
-
-class EndRequest(Enum):
-    """An operator's command needs the end of a mode that no user has chosen."""
-
-    ALWAYS = b"ALWAYS"
-    # With voters, the command needs no end.
-    WITHOUT_VOTERS = b"WITHOUT-VOTERS"
-
-    def encode(self) -> bytes:
-        return encode_command([b"REPLCONF", b"END-MODE", self.value])
 
 
 @final

@@ -274,7 +274,7 @@ def test_a_command_that_excludes_the_mode_is_refused_while_the_mode_cannot_end(s
     primary, replica = system.nodes
     for server in (*system.sentinels, replica):
         server.kill()
-    assert "Nothing has changed" in str(system.call(primary, *command, limit_ms=5000))
+    assert "has not run" in str(system.call(primary, *command, limit_ms=5000))
     system.heal()
     system.wait_until_whole()
     run_until_info(system, primary, sync_state="active", sync_members="2")
@@ -285,7 +285,7 @@ def test_a_replica_cannot_switch_its_file_off_while_its_primary_may_count_on_it(
     system = simulate(BY_HAND)
     primary, replica = system.nodes
     system.world.cut([replica], system.servers)
-    assert "Nothing has changed" in str(system.call(replica, "CONFIG", "SET", "appendonly", "no", limit_ms=5000))
+    assert "has not run" in str(system.call(replica, "CONFIG", "SET", "appendonly", "no", limit_ms=5000))
     assert replica.server.config.appendonly
     assert leads(primary)
 
@@ -294,11 +294,9 @@ def test_a_mode_that_a_user_has_named_for_the_primary_does_not_give_way_to_a_rep
     system = simulate(BY_HAND)
     primary, replica = system.nodes
     configure(system, [primary], "replication-mode", "sync")
-    for request in [("CONFIG", "SET", "appendonly", "no"), ("REPLICAOF", "NO", "ONE")]:
-        for sentinel in system.sentinels:
-            sentinel.kill()
-        assert "ERR" in str(system.call(replica, *request, limit_ms=5000))
-        assert system.info(primary)["sync_members"] == "2"
+    reply = system.call(replica, "CONFIG", "SET", "appendonly", "no", limit_ms=5000)
+    assert "set replication-mode async on all nodes" in str(reply)
+    assert system.info(primary)["sync_members"] == "2"
 
 
 @pytest.mark.parametrize("shape", [BY_HAND, THREE_NODES], ids=["two members", "three members"])
@@ -310,18 +308,44 @@ def test_a_promotion_needs_no_sentinel_while_all_members_run(simulate, shape, pa
     for sentinel in system.sentinels:
         demand(system, sentinel, "SENTINEL", "REMOVE", GROUP)
     system.world.run(pause_ms)
-    system.change_mode("async")
     assert system.call(replica, "REPLICAOF", "NO", "ONE", limit_ms=5000) == b"OK"
     assert increment(system, replica) == 2
+    system.expect(lambda: not primary.is_primary, "the former primary to follow")
 
 
-def test_the_mode_does_not_give_way_to_a_promotion_while_the_primary_has_its_voters(simulate):
+@pytest.mark.parametrize("promoted", ["primary", "replica", "replica of a restarted primary"])
+def test_a_promotion_while_the_sentinels_are_down_loses_nothing_when_they_return(simulate, promoted):
+    system = simulate(BY_HAND)
+    node = system.nodes[promoted != "primary"]
+    assert increment(system, system.nodes[0]) == 1
+    for sentinel in system.sentinels:
+        sentinel.kill()
+    if "restarted" in promoted:
+        system.nodes[0].kill()
+        system.nodes[0].start()
+    system.world.run(2500)
+    assert system.call(node, "REPLICAOF", "NO", "ONE", limit_ms=5000) == b"OK"
+    system.world.run(2500)
+    assert leads(node)
+    assert increment(system, node, 5) == 6
+    system.heal()
+    assert increment(system, primary_of(system)) == 7
+
+
+def test_the_members_notice_that_the_hosts_of_all_sentinels_have_vanished(simulate):
+    system = simulate(BY_HAND)
+    system.world.cut(system.sentinels, system.world.machines)
+    system.world.run(18_000)
+    assert system.call(system.nodes[1], "REPLICAOF", "NO", "ONE", limit_ms=5000) == b"OK"
+
+
+def test_the_members_decide_no_promotion_while_the_primary_has_its_voters(simulate):
     system = simulate(BY_HAND)
     primary, replica = system.nodes
     system.world.cut([replica], system.sentinels)
     system.world.run(10_000)
     assert "have not agreed" in str(system.call(replica, "REPLICAOF", "NO", "ONE", limit_ms=5000))
-    assert (replica.is_primary, logged_at(primary, "Synchronous replication has ended")) == (False, [])
+    assert (leads(primary), replica.is_primary) == (True, False)
 
 
 @pytest.mark.parametrize("has_followed", [False, True])
@@ -335,7 +359,6 @@ def test_an_operator_promotes_a_primary_that_has_restarted_without_its_sentinels
     system.world.run(2000)
     if has_followed:
         demand(system, primary, "REPLICAOF", primary.address, NODE_PORT + 1)
-    system.change_mode("async")
     assert system.call(primary, "REPLICAOF", "NO", "ONE", limit_ms=5000) == b"OK"
     assert increment(system, primary) == 2
     system.wait_until_whole(without=frozenset(system.sentinels))

@@ -113,6 +113,13 @@ def test_a_time_that_a_user_has_chosen_replaces_both_limits(simulate, settings, 
     system.expect(lambda: leads(replica), "a failover", 8000)
 
 
+def test_the_voters_tell_a_time_that_is_chosen_later(system):
+    for node in system.nodes:
+        demand(system, node, "CONFIG", "SET", "cluster-isolation-timeout", 4000)
+    system.world.run(2000)
+    assert {report.down_after_ms for report in system.nodes[0].server.synchronous.voting.reports()} == {4000}
+
+
 def test_a_replica_that_alone_misses_its_primary_does_not_take_over(system):
     primary, replica = system.shards[0]
     system.world.cut([primary], [replica])

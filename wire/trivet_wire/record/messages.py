@@ -25,6 +25,7 @@ _OPTIONAL: Final = (
     "replaces_voters",
     "member",
     "primary_silent_ms",
+    "candidacy",
 )
 # The random part of a voter's name begins with this if the voter is a node.
 NODE_MARK: Final = "node"
@@ -133,6 +134,8 @@ class Report:
     # From a node: its ID in records, and in the answer to an alert, for how long the primary has owed it an answer.
     member: str = ""
     primary_silent_ms: int = 0
+    # From a member that cannot reach a quorum itself: its proposal to replace the primary.
+    candidacy: Record | None = None
 
 
 def version_of(record: Record | None) -> int:
@@ -213,7 +216,11 @@ def check(value: object, name: str = "") -> None:
             raise ValueError(f"'{name}' is missing or not valid")
         case int() if abs(value) >= 2**63:
             raise ValueError(f"'{name}' is missing or not valid")
-        case Vote(decided, accepted=Record(version=version)) | Request(decided, proposal=Record(version=version)):
+        case (
+            Vote(decided, accepted=Record(version=version))
+            | Request(decided, proposal=Record(version=version))
+            | Report(vote=Vote(decided), candidacy=Record(version=version))
+        ):
             if version != version_of(decided) + 1:
                 raise ValueError("the proposal is not the next version")
         case tuple():

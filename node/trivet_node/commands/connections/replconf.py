@@ -20,7 +20,6 @@ from trivet_node.replication.handshake import (
     WRONG_NODE,
 )
 from trivet_node.replication.member_messages import (
-    EndRequest,
     Farewell,
     Question,
     parse_acknowledgement,
@@ -66,9 +65,7 @@ def replconf(server: Server, client: Client, arguments: list[bytes]) -> None:
             _receive_report(server, client, value)
             return
         if option == b"end-mode" and client.flags & REPLICA != 0:
-            # The link of a replica takes no reply, so a condition that this release does not know is the narrower one.
-            is_always = value == EndRequest.ALWAYS.value
-            orders.receive_end_request(server, EndRequest.ALWAYS if is_always else EndRequest.WITHOUT_VOTERS)
+            orders.give_way(server)
             return
         if option == b"order":
             promotion.receive_order(client, value)

@@ -73,18 +73,14 @@ def _become_primary(server: Server, client: Client) -> None:
         promotion.check_order(server, client)
     client.order = b""
     require_loaded(server)
-    without_mode = partial(_promote_without_mode, server, client)
-    if not orders.promote(server, client, without_mode):
-        without_mode()
-        synchronous.advance(server)
-
-
-def _promote_without_mode(server: Server, client: Client) -> None:
+    if orders.promote(server, client):
+        return
     if server.role.is_replica:
         server.log.notice(f"This node becomes a primary, because of REPLICAOF NO ONE from '{_describe(client)}'")
         roles.become_primary(server, Cause.REPLICAOF)
         recovery.end(server)
         failover.give_way(server)
+        synchronous.advance(server)
     client.reply.ok()
 
 

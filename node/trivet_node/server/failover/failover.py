@@ -19,7 +19,7 @@ from typing import Final
 from trivet_node.clients.client import CLOSE_AFTER_REPLY
 from trivet_node.clients.pause import BY_FAILOVER, NO_END_MS
 from trivet_node.replication.failover import IN_PROGRESS, NONE, WAITS_FOR_SYNC, Failover, is_synced
-from trivet_node.replication.member_messages import EndRequest, Farewell
+from trivet_node.replication.member_messages import Farewell
 from trivet_node.replication.replicas import ONLINE, Replica
 from trivet_node.replication.role import Cause
 from trivet_node.server.connections import pause
@@ -118,7 +118,7 @@ def _end_mode_for_target(server: Server, failover: Failover, is_late: bool) -> N
     for replica in asynchronous_targets(server, failover):
         if (is_late and failover.is_forced) or (not is_late and is_synced(replica, server.replication.history.offset)):
             failover.host, failover.port, failover.is_due = replica.host(), replica.listening_port, True
-            server.synchronous.request_end(EndRequest.ALWAYS, server.monotonic_ms + _GIVES_WAY_MS)
+            server.synchronous.give_way(server.monotonic_ms + _GIVES_WAY_MS)
             server.changes.report()
             return
     if is_late:

@@ -53,6 +53,8 @@ from trivet_wire.pushes import encode_message
 from trivet_wire.record.messages import PUSH, Record, Report, Request, encode, parse_report, parse_request
 
 _T = TypeVar("_T")
+# A sentinel sends something each second. If its host has vanished, TCP would keep the connection for minutes.
+_VOTER_SILENCE_MS: Final = 15_000
 _ASKS_TO_ACCEPT: Final = declare_step("sync: a node asks a sentinel to accept its proposal")
 
 
@@ -242,6 +244,9 @@ def _observe_voters(server: Server) -> None:
     """Forget the reports on closed links, and ask the nodes whose reports are missing."""
     machine, voting, now_ms = server.synchronous, server.synchronous.voting, facts.now_ms(server)
     clients = [server.clients.get(link) for link in voting.links() if link > 0]
+    for client in clients if machine.in_sync.members() else ():
+        if client is not None and now_ms - client.last_active_ms > _VOTER_SILENCE_MS:
+            server.close_client(client, CLOSE_NOW)
     links = [one.id for one in clients if one is not None and one.flags & CLOSING == 0]
     voting.note_shard(facts.shard_id(server))
     if machine.belongs_to(facts.shard_id(server)):

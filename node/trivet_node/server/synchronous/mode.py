@@ -62,7 +62,7 @@ def gives_way(server: Server, now_ms: int) -> bool:
     machine, voting = server.synchronous, server.synchronous.voting
     if server.role.is_replica or not may_give_way(server):
         return False
-    if machine.is_end_requested(now_ms):
+    if now_ms < machine.gives_way_until_ms:
         return True
     if server.cluster is not None and voting.has_node_voters():
         return not bus.has_enough_nodes(server.cluster.state)
@@ -88,7 +88,7 @@ def _has_lost_configuration(server: Server) -> bool:
 
 def _obstacle(server: Server, now_ms: int) -> str:
     """Return why this primary does not begin the mode by itself; empty if it does."""
-    if server.synchronous.is_end_requested(now_ms):
+    if now_ms < server.synchronous.gives_way_until_ms:
         return "an operator's command has ended the mode"
     return sync_conflict(server.config) or _obstacle_of_nodes(server) or _obstacle_of_voters(server, now_ms)
 

@@ -7,9 +7,7 @@ from trivet_node.clients.client import Client
 from trivet_node.cluster.nodes import new_id
 from trivet_node.command import CommandError
 from trivet_node.config.in_sync import sync_conflict
-from trivet_node.replication.member_messages import EndRequest
-from trivet_node.replication.role import Cause
-from trivet_node.server.failover import failover, roles
+from trivet_node.replication.member_messages import END_REQUEST
 from trivet_node.server.persistence import full_disk
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import bus, driver, facts, mode, own_votes, role_waits
@@ -23,53 +21,41 @@ _NO_MAJORITY: Final = (
 )
 _OTHER_WINNER: Final = b"ERR The voters of this shard have decided against this node. ROLE shows its primary"
 _NOT_ENDED: Final = (
-    b"ERR Nothing has changed, because the members and voters of this shard have not agreed to end synchronous "
+    b"ERR The command has not run, because the members and voters of this primary have not agreed to end synchronous "
     b"replication. Try again when they run. If they are gone for good, first send FAILOVER ACCEPT-LOSS"
+)
+_PRIMARY_GOES_ON: Final = (
+    b"ERR The command has not run, because the primary of this shard has not ended synchronous replication. Try again "
+    b"when it serves, or set replication-mode async on all nodes of the shard"
 )
 
 
-def promote(server: Server, client: Client, without_mode: Callable[[], None] | None = None) -> bool:
-    """Ask the voters for the primary's role, and reply. Return False if the mode is off. Raises CommandError.
-
-    If the voters are gone, only the primary can reach all members. With `without_mode`, it then ends a mode that may
-    give way, and that function promotes this node and replies.
-    """
+def promote(server: Server, client: Client) -> bool:
+    """Ask the voters for the primary's role, and reply. Return False if the mode is off. Raises CommandError."""
     in_sync = server.synchronous.in_sync
     driver.advance(server)
     if not in_sync.members():
         return False
     require_member(server)
     _require_disk(server)
-    in_sync.request_promotion()
-    may_wait = role_waits.may_wait(server, client)
-    if without_mode is not None and may_wait and mode.may_give_way(server):
-        _take_role_back(server)
-        _request_end(server, EndRequest.WITHOUT_VOTERS)
+    if client.is_sentinel():
+        in_sync.request_promotion()
+    else:
+        server.synchronous.promote_by_hand()
     driver.advance(server)
 
     def reply() -> None:
-        if without_mode is not None and not in_sync.members():
-            without_mode()
-        elif server.role.is_primary and in_sync.state is not State.FOLLOWS:
+        if server.role.is_primary and in_sync.state is not State.FOLLOWS:
             client.reply.ok()
         else:
             client.reply.error(_OTHER_WINNER)
 
-    if in_sync.state is State.PROMOTING and may_wait:
+    if in_sync.state is State.PROMOTING and role_waits.may_wait(server, client):
         wait = RoleWait(server, client, lambda: in_sync.state is not State.PROMOTING, reply, _NO_MAJORITY)
         server.blocking.block(wait)
     else:
         client.reply.ok()
     return True
-
-
-def _take_role_back(server: Server) -> None:
-    """Undo a REPLICAOF that the configured primary has got while it waited for its voters. It does not serve yet."""
-    in_sync = server.synchronous.in_sync
-    is_configured = in_sync.configuration is not None and in_sync.configuration.primary == in_sync.myself
-    if is_configured and server.role.is_replica and server.synchronous.voting.lacks_voters():
-        roles.become_primary(server, Cause.REPLICAOF)
-        failover.give_way(server)
 
 
 def accept_loss(server: Server) -> None:
@@ -107,22 +93,19 @@ def end_unchosen_mode(server: Server, client: Client, finish: Callable[[], None]
         except CommandError as error:
             client.reply.error(error.text)
 
-    _request_end(server, EndRequest.ALWAYS)
-    server.blocking.block(RoleWait(server, client, is_over, reply, _NOT_ENDED))
+    link = server.role.link
+    if link is None:
+        give_way(server)
+    elif link.client is not None and link.is_recent:
+        link.client.reply.raw(END_REQUEST)
+        server.mark_pending(link.client)
+    server.blocking.block(RoleWait(server, client, is_over, reply, _NOT_ENDED if link is None else _PRIMARY_GOES_ON))
     return True
 
 
-def _request_end(server: Server, request: EndRequest) -> None:
-    link = server.role.link
-    if link is None:
-        receive_end_request(server, request)
-    elif link.client is not None and link.is_recent:
-        link.client.reply.raw(request.encode())
-        server.mark_pending(link.client)
-
-
-def receive_end_request(server: Server, request: EndRequest) -> None:
-    server.synchronous.request_end(request, facts.now_ms(server) + role_waits.WAIT_MS)
+def give_way(server: Server) -> None:
+    """End the mode of this primary for a moment, unless a user has chosen it."""
+    server.synchronous.give_way(facts.now_ms(server) + role_waits.WAIT_MS)
     server.tick_soon()
 
 

@@ -36,7 +36,7 @@ def receive(server: Server, link: int, shard_id: str, request: Request, primary_
 def report_to_myself(server: Server, silent_ms: int = 0) -> None:
     """Give this node's own vote to its machine. That may decide a version, so no command must be half done."""
     machine = server.synchronous
-    if machine.voter.note_member(machine.in_sync.myself.node):
+    if machine.voter.note_facts((machine.in_sync.myself.node, bus.limits(server), machine.candidacy())):
         _report(server, {})
     for due in machine.voter.take_reports(is_own=True):
         if machine.needs_own_vote():
@@ -99,6 +99,7 @@ def _report(server: Server, silences_ms: dict[int, int]) -> None:
 
 def _report_of(server: Server, due: DueReport, silent_ms: int) -> Report:
     down_after_ms, derives_limits = bus.limits(server)
+    is_current = due.link == MEMBER_LINK and due.vote.decided == server.synchronous.in_sync.configuration
     return Report(
         server.synchronous.voter.name(_own_id(server)),
         due.vote,
@@ -108,6 +109,7 @@ def _report_of(server: Server, due: DueReport, silent_ms: int) -> Report:
         watermark=due.watermark,
         member=server.synchronous.in_sync.myself.node,
         primary_silent_ms=silent_ms,
+        candidacy=server.synchronous.candidacy() if is_current else None,
     )
 
 

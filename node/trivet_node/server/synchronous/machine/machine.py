@@ -26,7 +26,6 @@ from typing import Final
 
 import attrs
 
-from trivet_node.replication.member_messages import EndRequest
 from trivet_node.server.synchronous.machine.acknowledgements import LEASE_MAX_MS
 from trivet_node.server.synchronous.machine.effects import (
     Acknowledge,
@@ -127,8 +126,10 @@ class SyncMachine:
         self.is_first_start = False
         # The user has named no `replication-mode`, and the node has `sync`. A user has named that for its primary.
         self.is_mode_adopted = self.is_shard_mode_chosen = False
-        # Until these times, an operator's command needs the shard to be asynchronous.
-        self._end_requests: dict[EndRequest, int] = {}
+        # Until then, an operator's command needs the shard to be asynchronous.
+        self.gives_way_until_ms = 0
+        # An operator has promoted this node since its start.
+        self._is_promoted_by_hand = False
         # Why this primary does not begin the mode by itself, since when, and what the log has last said.
         self.obstacle, self._obstacle_since_ms, self._logged_obstacle = "", 0, ""
         # Why a primary with the mode has not proposed its first version at the last step.
@@ -166,7 +167,9 @@ class SyncMachine:
         start, record, myself = self._start, self.voting.decided(), self.in_sync.myself
         warning = self._judge(start) if start is not None and start.saved.node_id == myself.node else ""
         # A copy of the primary's directory has its IDs, and must not resume while the primary works.
-        if record is not None and (self.voting.has_majority(as_primary=record.primary == myself) or self._may_end()):
+        if record is not None and self.voting.has_majority(as_primary=record.primary == myself):
+            self._start = None
+        if self._may_end() or (self._is_promoted_by_hand and self.voting.members_can_decide()):
             self._start = None
         return warning
 
@@ -212,12 +215,17 @@ class SyncMachine:
     def adopt_mode(self, is_on: bool) -> None:
         self.is_mode_adopted, self.is_shard_mode_chosen = is_on, self.is_shard_mode_chosen and is_on
 
-    def request_end(self, request: EndRequest, until_ms: int) -> None:
-        self._end_requests[request] = until_ms
+    def give_way(self, until_ms: int) -> None:
+        self.gives_way_until_ms = until_ms
 
-    def is_end_requested(self, now_ms: int) -> bool:
-        pending = [request for request, until_ms in self._end_requests.items() if now_ms < until_ms]
-        return EndRequest.ALWAYS in pending or (bool(pending) and self.voting.lacks_voters())
+    def promote_by_hand(self) -> None:
+        self._is_promoted_by_hand = True
+        self.in_sync.request_promotion()
+
+    def candidacy(self) -> Record | None:
+        """Return the proposal of this node to replace the primary, as soon as voters may be asked to accept it."""
+        is_ready = self.in_sync.is_candidate() and self.has_compared() and self.may_ask_to_accept()
+        return self.in_sync.proposal if is_ready else None
 
     def note_obstacle(self, obstacle: str, now_ms: int, patience_ms: int) -> bool:
         """Return whether the log must name the obstacle now: once, when it has lasted for `patience_ms`."""
@@ -388,7 +396,7 @@ class SyncMachine:
         if self._has_saved_role and not had_saved_role:
             yield Reach(_PROMOTED)
         if in_sync.is_listed() and not self._may_end() and (replacement := self.voting.replacement(self._node.now_ms)):
-            # It changes no member, so a node may propose it before it has compared its data.
+            # It adds no member, so a node may propose it before it has compared its data.
             yield from self._propose(replacement)
         elif in_sync.proposal is not None and (self._start is None or not in_sync.members()):
             yield from self._propose(in_sync.proposal)

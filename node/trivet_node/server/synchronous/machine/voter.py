@@ -49,7 +49,7 @@ class Voter:
         self._saving: SavedVotes | None = None
         self.save_due_ms: int | None = None
         self.save_error = ""
-        self._member = ""
+        self._facts: object = None
         # For each link: its shard, and the vote that it has last heard of, unless it waits for an answer.
         self._listeners: dict[int, tuple[str, Vote | None]] = {}
 
@@ -93,9 +93,9 @@ class Voter:
         elif is_named and self.save_due_ms is None:
             self.save_due_ms = now_ms + _SAVE_DELAY_MS
 
-    def note_member(self, node: str) -> bool:
-        """Take this node's ID in shard configurations. Return whether it is new, so that all reports are due again."""
-        is_new, self._member = node != self._member, node
+    def note_facts(self, facts: object) -> bool:
+        """Take what this node's reports say beside the vote. Return whether that is new, so that all are due again."""
+        is_new, self._facts = facts != self._facts, facts
         if is_new:
             self._listeners = {link: (shard_id, None) for link, (shard_id, _) in self._listeners.items()}
         return is_new

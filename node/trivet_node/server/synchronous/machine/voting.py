@@ -265,10 +265,16 @@ class Voting:
         return _with_voters(ours, wanted and next_voters(ours.voters, wanted, _names(self.reports())))
 
     def replacement(self, now_ms: int) -> Record | None:
-        """Return the proposal by which the members replace voters that have lost their majority, or None."""
+        """Return what the members must decide because the voters have lost their majority, or None.
+
+        That is a member's candidacy, because outside a cluster only its primary reaches all members, or new voters.
+        """
         ours, sentinels = self.decided(), self.sentinels()
         if ours is None or not self.members_can_decide():
             return None
+        for report in self._latest(of_nodes=True):
+            if report.candidacy is not None and report.vote.decided == ours:
+                return report.candidacy
         if not self.sentinels_obstacle(now_ms):
             may_replace = self.has_node_voters() or all(one.replaces_voters for one in sentinels)
             return _with_voters(ours, _names(sentinels) if may_replace else ())
