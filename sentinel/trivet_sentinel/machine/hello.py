@@ -125,9 +125,14 @@ def receive(sentinel: Sentinel, payload: bytes) -> None:
         sightings.receive_write(sentinel, payload.removeprefix(WRITE_PREFIX).decode(errors="replace"))
         return
     message = decode(payload)
-    if message is None or message.run_id == sentinel.my_id:
+    if message is None:
         return
     group = sentinel.groups.get(message.group)
+    if message.run_id == sentinel.my_id:
+        if group is not None:
+            # A late message can have made a peer of the process that has had this address before.
+            _remove_others_at(sentinel, group, message.address, message.run_id)
+        return
     if group is None:
         cluster = sentinel.clusters.get(message.group.rpartition("-")[0])
         if cluster is not None and cluster.answered_ms is not None and not cluster.known_addresses:

@@ -117,6 +117,21 @@ def test_the_members_replace_sentinels_that_have_all_lost_their_files(simulate):
     assert increment(system, primary_of(system)) > counter.acknowledged[-1]
 
 
+def test_late_hello_messages_of_the_lost_sentinels_do_not_prevent_that(simulate):
+    """The bus of a cluster delivers them when a cut ends."""
+    system = simulate(BY_HAND)
+    primary, replica = system.nodes
+    late = [f"{one.address},26379,{one.state.my_id},0,{GROUP},{primary.address},6379,0" for one in system.sentinels]
+    start_anew(system, system.sentinels)
+    system.world.run(500)
+    for message in late:
+        system.call(primary, "PUBLISH", "__sentinel__:hello", message)
+    system.world.run(8000)
+    assert [len(one.state.groups[GROUP].peers) for one in system.sentinels] == [2, 2, 2]
+    primary.kill()
+    system.expect(lambda: leads(replica), "a failover", 1000)
+
+
 @pytest.mark.parametrize("files", ["rewritten files", "first files", "first files and other addresses"])
 @pytest.mark.parametrize("failover", ["none", "whole", "alone"])
 def test_all_servers_start_again_and_the_sentinels_have_lost_their_files(simulate, failover, files):
