@@ -124,9 +124,11 @@ def receive(sentinel: Sentinel, payload: bytes) -> None:
     if payload.startswith(WRITE_PREFIX):
         sightings.receive_write(sentinel, payload.removeprefix(WRITE_PREFIX).decode(errors="replace"))
         return
-    message = decode(payload)
-    if message is None:
-        return
+    if (message := decode(payload)) is not None:
+        _receive_hello(sentinel, message)
+
+
+def _receive_hello(sentinel: Sentinel, message: Hello) -> None:
     group = sentinel.groups.get(message.group)
     if message.run_id == sentinel.my_id:
         if group is not None:
