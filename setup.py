@@ -76,6 +76,7 @@ INTERPRETED = [
     "node/trivet_node/persistence/rdb_json_trees.py",
     "node/trivet_node/replication/handshake.py",
     "node/trivet_node/server/config.py",
+    "node/trivet_node/server/users/[!_]*.py",
     *(f"node/trivet_node/server/search/{name}.py" for name in ("changes", "redis_changes", "sharing")),
     # All but usage.py, which each message of the cluster bus asks.
     "node/trivet_node/server/search/cluster/[!u]*.py",

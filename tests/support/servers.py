@@ -24,6 +24,7 @@ OWN_SETTINGS: Final = {
     *("aof-rewrite-cpulist", "bgsave-cpulist", "bio-cpulist", "server-cpulist", "locale-collate"),
     *("max-new-connections-per-cycle", "max-new-tls-connections-per-cycle", "cluster-announce-human-nodename"),
     *("set-max-listpack-entries", "set-max-listpack-value"),
+    "acl-shared",
     "aclfile-auto-save",
     "advertised-version",
     *("aof-history-max-size", "aof-history-seconds"),

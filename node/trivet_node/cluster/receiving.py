@@ -46,6 +46,7 @@ from trivet_node.cluster.messages import Message, MessageError, NodeRecord, deco
 from trivet_node.cluster.nodes import FAIL, MEET, NEVER, NO_ADDRESS, PFAIL, PRIMARY, REPLICA, ClusterNode, Introduction
 from trivet_node.cluster.open_slots import copy_from_primary
 from trivet_node.cluster.state import ANNOUNCE, ANNOUNCE_SOON, SAVE, ClusterState, Link
+from trivet_wire.record.messages import USERS
 
 _REPLICA_REQUESTS: Final = (messages.AUTH_REQUEST, messages.MANUAL_START)
 
@@ -129,7 +130,7 @@ def receive(state: ClusterState, event: Received, known_records: dict[bytes, Nod
     elif message.kind == messages.SEARCH:
         search_transport.receive(state, link, sender is not None, message.payload)
     elif message.kind == messages.RECORD and sender is not None:
-        state.record_inbox.append((link.number, message))
+        (state.users_inbox if message.payload[0] == USERS else state.record_inbox).append((link.number, message))
     elif sender is not None:
         _update_role_of_requester(state, sender, message)
         _handle_message(state, link, sender, message)

@@ -170,6 +170,8 @@ class ClusterState:
         self.search: SearchTraffic = SearchTraffic()
         # The RECORD messages that have arrived, each with the number of its link. server/synchronous/ takes them.
         self.record_inbox: deque[tuple[int, Message]] = deque()
+        # Those about shared users, for server/users/.
+        self.users_inbox: deque[tuple[int, Message]] = deque()
         self.current_epoch: int = 0
         self.last_vote_epoch: int = 0
         self.healthy: bool = False

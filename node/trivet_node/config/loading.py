@@ -69,7 +69,9 @@ def load_config(arguments: Sequence[str], read_files: ReadFiles, commands: Itera
         lines = loader.read(STANDARD_INPUT)
         loader.load(lines, "standard input", last)
         last += len(lines) - 1
-    loader.load(option_lines(options), "the command line", last + 1)
+    lines = option_lines(options)
+    loader.load(lines, "the command line", last + 1)
+    config.user_options = [line for line in lines if line.lower().partition(" ")[0] in ("user", "requirepass")]
     loader.finish()
     return config
 

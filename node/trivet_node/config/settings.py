@@ -148,6 +148,7 @@ class Config:
     requirepass: str = setting(_TEXT, "")
     aclfile: str = setting(_TEXT, "", mutable=False)
     aclfile_auto_save: str = setting(Choice("aclfile", "yes", "no"), "aclfile")
+    acl_shared: bool = setting(_YES_NO, True)
     acl_pubsub_default: str = setting(Choice("allchannels", "resetchannels"), "resetchannels")
     acllog_max_len: int = setting(_LONG, 128)
     enable_protected_configs: str = setting(_LOCAL, "no", mutable=False)
@@ -422,6 +423,8 @@ class Config:
     # What included files have set: the values by the names of the settings, and the names of users.
     included_values: dict[str, object] = attrs.Factory(dict)
     included_users: list[str] = attrs.Factory(list)
+    # The lines `user` and `requirepass` of the command line.
+    user_options: list[str] = attrs.Factory(list)
     # Log lines for the start.
     warnings: list[str] = attrs.Factory(list)
 

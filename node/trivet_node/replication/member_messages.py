@@ -7,6 +7,8 @@ None counts for the offset. Servers that do not know the words after `ACK offset
     REPLCONF LEASE -1 GIVES-UP ""                                   Farewell.GIVES_UP
     REPLCONF ACK offset [status name [ASKED number [LEASE ms]]]     Acknowledgement
     REPLCONF ACK offset [FACK offset] JOINS readiness               Acknowledgement of a replica that is no member
+    REPLCONF LEASE -1 USERS message                                 AboutUsers
+    REPLCONF USERS message                                          the same from a replica, or from a sentinel
     REPLCONF END-MODE 1                                             END_REQUEST of a replica
 
 Nodes of 0.11 read SLOTS and FOR by their position, so a question has all its options or none.
@@ -73,6 +75,21 @@ class Farewell(Enum):
 
 
 @final
+class AboutUsers:
+    """A message of the primary for server/users/."""
+
+    def __init__(self, text: bytes) -> None:
+        self.text: bytes = text
+
+    def encode(self) -> bytes:
+        return encode_command([b"REPLCONF", b"LEASE", b"%d" % NO_QUESTION, b"USERS", self.text])
+
+
+def users_to_primary(text: bytes) -> bytes:
+    return encode_command([b"REPLCONF", b"USERS", text])
+
+
+@final
 class Acknowledgement:
     """`status` and `member` are empty if the replica does not acknowledge as a member."""
 
@@ -96,7 +113,7 @@ class Acknowledgement:
         return encode_command(words)
 
 
-def parse_from_primary(request: list[bytes]) -> Question | Farewell | None:
+def parse_from_primary(request: list[bytes]) -> Question | Farewell | AboutUsers | None:
     """Return None for any other request. Unknown options are ignored."""
     if len(request) < 3 or request[0] != b"REPLCONF" or request[1] != b"LEASE":
         return None
@@ -111,6 +128,8 @@ def parse_from_primary(request: list[bytes]) -> Question | Farewell | None:
             question.next_ms = _number(value, 0)
         elif name in (Farewell.HANDS_OVER.value, Farewell.GIVES_UP.value):
             return Farewell(name)
+        elif name == b"USERS":
+            return AboutUsers(value)
     return None if question.number == NO_QUESTION else question
 
 

@@ -26,6 +26,7 @@ from trivet_node.server.scripting import sharing
 from trivet_node.server.search import waiting as search
 from trivet_node.server.state import CHECK_PAUSED, Server
 from trivet_node.server.synchronous import driver as synchronous
+from trivet_node.server.users import driver as shared_users
 
 # For how long one tick frees deleted values, and how many values and elements it frees between two looks at the clock.
 # The last values of a database leave many arenas empty. Returning each of these to the system takes 0.1 ms.
@@ -72,6 +73,7 @@ def tick(server: Server, now_ms: int) -> bool:
     server.stats.sample(server.monotonic_ms)
     replication_cron.tick(server)
     synchronous.tick(server)
+    shared_users.tick(server)
     if first_replicas.tick(server):
         pause.release_clients(server)
     handover.leave_failed_disk(server)

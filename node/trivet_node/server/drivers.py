@@ -367,7 +367,7 @@ class ReplacedDataControl:
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class InSyncControl:
-    """A small file of synchronous replication: the state file, or that of the votes."""
+    """A small file of synchronous replication: the state file, that of the votes, or that of the shared users."""
 
     # A text that changes when the machine starts again; empty if the system has none.
     boot_id: str = ""
@@ -468,6 +468,7 @@ class Drivers:
         self.host_probes: HostProbeControl = HostProbeControl()
         self.in_sync: InSyncControl = InSyncControl()
         self.votes: InSyncControl = InSyncControl()
+        self.users: InSyncControl = InSyncControl()
         self.vote_link: VoteLinkControl = VoteLinkControl()
         self.cluster_bus: ClusterBusControl = ClusterBusControl()
         self.migrate: MigrateControl = MigrateControl()

@@ -37,6 +37,7 @@ from trivet_node.server.shutdown_state import (
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_node.server.synchronous import own_votes, questions, state_file
+from trivet_node.server.users import driver as shared_users
 from trivet_wire.units import MS_PER_S
 
 FAILED: Final = b"ERR Errors trying to SHUTDOWN. Check logs."
@@ -167,6 +168,7 @@ def _finish(server: Server) -> bool:
     state_file.save(server, is_final=True)
     synchronous.report_watermark(server)
     own_votes.finish(server)
+    shared_users.finish(server)
     if server.cluster is not None and server.cluster.has_unsaved_changes():
         server.drivers.cluster_bus.perform(SaveConfig(False, False))
     server.drivers.cluster_bus.finish_saves()

@@ -44,6 +44,7 @@ from trivet_node.server.shutdown_state import ShutdownState
 from trivet_node.server.synchronous.machine.acknowledgements import LocalMember
 from trivet_node.server.synchronous.machine.held_replies import HeldReplies
 from trivet_node.server.synchronous.machine.machine import SyncMachine
+from trivet_node.server.users.machine import SharedUsers
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_wire.acl.categories import CommandCatalog
 from trivet_wire.acl.log import AclLog
@@ -121,6 +122,7 @@ class Server:
         self.clients: dict[int, Client] = {}
         # acl.py replaces them when the table of commands is complete.
         self.users: Users = Users(CommandCatalog({}))
+        self.shared_users: SharedUsers = SharedUsers(run_id, random)
         self.acl_log: AclLog = AclLog()
         # Returns the client's line of CLIENT LIST. The engine sets it.
         self.describe_client: Callable[[Client], bytes] = _describe_nothing

@@ -34,6 +34,7 @@ from trivet_node.server.drivers import ClusterBusControl
 from trivet_node.server.search.cluster.usage import is_in_use
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import driver as synchronous
+from trivet_node.server.users import driver as shared_users
 from trivet_node.shell.bus_guard import BusGuard
 from trivet_node.shell.bus_link import BusLink
 from trivet_node.shell.disk_worker import DiskWorker
@@ -291,6 +292,9 @@ class ClusterBus(ClusterBusControl):
         if self._machine.state.record_inbox or self._has_saved:
             has_saved, self._has_saved = self._has_saved, False
             synchronous.receive_from_bus(self._server, has_saved)
+        while self._machine.state.users_inbox:
+            _, message = self._machine.state.users_inbox.popleft()
+            shared_users.receive(self._server, message.sender.id, message.payload[1])
         if is_in_use(self._server, self._machine.state):
             self._serve_searches()
         self._reset_timer()

@@ -12,6 +12,7 @@ from trivet_node.server.connections.clock import follow_jump
 from trivet_node.server.drivers import ConfigControl
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import mode
+from trivet_node.server.users import local
 from trivet_node.shell.disk_worker import DiskWorker
 from trivet_node.shell.process import NodeProcess
 from trivet_node.shell.reactor import Reactor
@@ -58,6 +59,8 @@ class NodeConfig(ConfigControl):
 
     def _edit_file(self, edit: Callable[[str, list[str]], str]) -> str:
         path = Path(self._config.config_file)
+        if not self._config.aclfile:
+            local.expect_configured(self._server)
         try:
             text = file_text(self._disk.read(path), path) if self._disk.is_file(path) else ""
             config = self._config
@@ -65,6 +68,8 @@ class NodeConfig(ConfigControl):
             self._worker.call(partial(self._disk.replace_file, path, [to_bytes(edit(text, users))]))
         except OSError as error:
             return error.strerror or str(error)
+        if not self._config.aclfile:
+            local.note_configured(self._server)
         return ""
 
     def tls_fields(self) -> list[tuple[str, str]]:

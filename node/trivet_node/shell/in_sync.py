@@ -1,4 +1,4 @@
-"""The two small files of synchronous replication: the state file, and the votes of this node."""
+"""The small files of synchronous replication: the state file, the votes of this node, and the shared users."""
 
 from collections.abc import Callable
 
@@ -34,6 +34,10 @@ class InSyncFile(InSyncControl):
 def state_file_name(config: Config) -> str:
     """Nodes that share a directory differ in one of the two names."""
     return f"{config.appenddirname}-{config.appendfilename}.in-sync"
+
+
+def users_file_name(config: Config) -> str:
+    return f"{config.cluster_config_file if config.cluster_enabled else state_file_name(config)}.users"
 
 
 def votes_file_name(config: Config) -> str:

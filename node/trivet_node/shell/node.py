@@ -14,6 +14,7 @@ from trivet_node.server.failover import roles
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import own_votes
+from trivet_node.server.users import driver as shared_users
 from trivet_node.shell.aof import AofFiles
 from trivet_node.shell.background import BackgroundWork
 from trivet_node.shell.cluster_bus import ClusterBus, join_cluster, open_bus_listeners
@@ -22,7 +23,7 @@ from trivet_node.shell.cron import Cron
 from trivet_node.shell.disk_worker import DiskWorker
 from trivet_node.shell.duty_tasks import BusTasks, run_cron
 from trivet_node.shell.host_probes import HostProbes
-from trivet_node.shell.in_sync import InSyncFile, state_file_name, votes_file_name
+from trivet_node.shell.in_sync import InSyncFile, state_file_name, users_file_name, votes_file_name
 from trivet_node.shell.migrate import MigrateConnections
 from trivet_node.shell.primary_link import PrimaryLink
 from trivet_node.shell.process import HostLog, NodeProcess
@@ -71,6 +72,7 @@ class Node:
         drivers.host_probes = self._host_probes = HostProbes(host, config)
         drivers.in_sync = InSyncFile(host, state_file_name(config), DiskWorker(host, reactor))
         drivers.votes = InSyncFile(host, votes_file_name(config), DiskWorker(host, reactor))
+        drivers.users = InSyncFile(host, users_file_name(config), DiskWorker(host, reactor))
         drivers.vote_link = self._vote_link = VoteLink(host, server, reactor, tls)
         drivers.migrate = self._migrate = MigrateConnections(host, tls)
         drivers.slot_migration = self._slot_migration = SlotMigrations(host, server, reactor, tls, background)
@@ -196,6 +198,14 @@ class Node:
             load_configured_users(self.server)
         except (RuleError, OSError) as error:
             self.server.log.warning(f"Critical error while loading ACLs. Exiting. {error}")
+            return False
+        try:
+            shared_users.load(self.server)
+        except (OSError, ValueError) as error:
+            self.server.log.warning(
+                f"Cannot read {users_file_name(self.config)}: {error}. Without it, revoked users could log in. If "
+                "other nodes have the data, move this node's directory away, and add it again. Or delete the file."
+            )
             return False
         return True
 

@@ -231,6 +231,7 @@ def reconnect(sentinel: Sentinel, link: Link) -> None:
 def _forget_connection(sentinel: Sentinel, link: Link) -> None:
     link.is_open = link.is_opening = link.is_subscribed = link.ping_outstanding = False
     link.pending.clear()
+    link.users_id = ""
     if link.waiting_since_ms is None:
         link.waiting_since_ms = sentinel.now_ms
 

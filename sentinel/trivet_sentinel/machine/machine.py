@@ -29,6 +29,7 @@ from trivet_sentinel.machine import (
     orders,
     record,
     scripts,
+    users,
     voters,
 )
 from trivet_sentinel.machine.events import (
@@ -44,7 +45,7 @@ from trivet_sentinel.machine.events import (
     Tick,
 )
 from trivet_sentinel.machine.state import NEVER_DUE_MS, Group, Node, Peer, Sentinel
-from trivet_wire.record.messages import PUSH
+from trivet_wire.record.messages import PUSH, USERS
 
 # A Tick can come this late on a machine that has nothing else to do.
 _USUAL_DELAY_MS: Final = 10
@@ -117,6 +118,8 @@ class SentinelMachine:
         match event.reply:
             case [bytes(kind), bytes(name), bytes(request)] if kind == PUSH and event.link_id in sentinel.links_by_id:
                 record.receive(sentinel, sentinel.links_by_id[event.link_id], name.decode(errors="replace"), request)
+            case [bytes(kind), _, bytes(request)] if kind == USERS and event.link_id in sentinel.links_by_id:
+                users.receive(sentinel, sentinel.links_by_id[event.link_id], request)
             case _:
                 payload = links.received(sentinel, event.link_id, event.reply)
                 if payload is not None:

@@ -78,6 +78,8 @@ class Link:
     busy_ms: int = 0
     # The latest MISCONF: the server refuses writes because it cannot write its files.
     last_disk_error_ms: int = -NEVER_DUE_MS
+    # The record of shared users about which the node has last asked on this connection.
+    users_id: str = ""
     is_open: bool = False
     is_opening: bool = False
     is_subscribed: bool = False

@@ -147,6 +147,11 @@ class User:
             raise RuleError(_NO_SUCH_PASSWORD)
 
 
+def password_rules(password: bytes) -> list[bytes]:
+    """Return the rules that give a user this only password, or none if it is empty."""
+    return [b"resetpass", b">" + password if password else b"nopass"]
+
+
 def _hash(password: bytes) -> bytes:
     return hashlib.sha256(password).hexdigest().encode()
 
@@ -209,7 +214,7 @@ class Users:
 
     def set_password(self, password: bytes) -> None:
         """Give `default` this only password, or none if it is empty (requirepass)."""
-        self.change(DEFAULT, [b"resetpass", b">" + password if password else b"nopass"])
+        self.change(DEFAULT, password_rules(password))
 
     def change(self, name: bytes, rules: Sequence[bytes]) -> User:
         """Create or change a user (ACL SETUSER). After a RuleError nothing has changed."""

@@ -13,6 +13,8 @@ import attrs
 from trivet_wire.json_messages import convert, load, load_checked, with_checksum
 
 PUSH: Final = b"record"
+# It stands for PUSH, and on the bus for the shard's ID, if the message is about the users that nodes share.
+USERS: Final = b"users"
 VOTERS_MIN: Final = 3
 _OPTIONAL: Final = (
     "decided",
@@ -26,6 +28,7 @@ _OPTIONAL: Final = (
     "member",
     "primary_silent_ms",
     "candidacy",
+    "users",
 )
 # The random part of a voter's name begins with this if the voter is a node.
 NODE_MARK: Final = "node"
@@ -53,6 +56,8 @@ class Record:
     primary: Member
     members: tuple[Member, ...]
     voters: tuple[str, ...]
+    # Only in the record of shared users, which has no members. Its `primary` names the proposer and the command.
+    users: tuple[str, ...] = ()
 
     def successor(self, primary: Member, members: tuple[Member, ...]) -> "Record":
         """Return the next version, with the same voters."""
@@ -138,6 +143,16 @@ class Report:
     candidacy: Record | None = None
 
 
+@attrs.frozen
+class UsersMessage:
+    """A request or a report about the record of shared users."""
+
+    request: Request | None
+    report: Report | None = None
+    # From a node that could share its users, but has no record: see the node's server/users/machine.py.
+    digests: tuple[str, ...] = ()
+
+
 def version_of(record: Record | None) -> int:
     return 0 if record is None else record.version
 
@@ -163,7 +178,7 @@ def is_node(voter: str) -> bool:
     return voter.partition("-")[2].startswith(NODE_MARK)
 
 
-def encode(value: Record | Request | Report) -> str:
+def encode(value: Record | Request | Report | UsersMessage) -> str:
     return json.dumps(value, separators=(",", ":"), default=_fields_of)
 
 
@@ -198,6 +213,10 @@ def parse_request(text: str | bytes) -> Request:
 
 def parse_report(text: str | bytes) -> Report:
     return _parse(text, Report)
+
+
+def parse_users_message(text: str | bytes) -> UsersMessage:
+    return _parse(text, UsersMessage)
 
 
 def _parse(text: str | bytes, kind: type[_T]) -> _T:

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from trivet_node.clients.client import IN_TRANSACTION, PRIMARY, REPLICA, Client
+from trivet_node.clients.client import IN_TRANSACTION, PRIMARY, REPLICA, SENTINEL, Client
 from trivet_node.command import (
     ADMIN,
     ALLOW_BUSY,
@@ -20,6 +20,7 @@ from trivet_node.replication.handshake import (
     WRONG_NODE,
 )
 from trivet_node.replication.member_messages import (
+    AboutUsers,
     Farewell,
     Question,
     parse_acknowledgement,
@@ -33,6 +34,7 @@ from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_node.server.synchronous import handshake as sync_handshake
 from trivet_node.server.synchronous import orders, questions
+from trivet_node.server.users import driver as shared_users
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
 from trivet_wire.config_text import to_bytes, to_text, words_of
@@ -64,11 +66,13 @@ def replconf(server: Server, client: Client, arguments: list[bytes]) -> None:
         if option == b"record":
             _receive_report(server, client, value)
             return
-        if option == b"end-mode" and client.flags & REPLICA != 0:
-            orders.give_way(server)
+        if option in (b"end-mode", b"users") and client.flags & REPLICA != 0:
+            _receive_from_replica(server, client, option, value)
             return
         if option == b"order":
             promotion.receive_order(client, value)
+        elif option == b"users" and client.flags & SENTINEL != 0:
+            shared_users.receive(server, shared_users.peer_of(client), value)
         elif option == b"expect-replicas":
             recovery.expect_replicas(server)
         else:
@@ -76,10 +80,21 @@ def replconf(server: Server, client: Client, arguments: list[bytes]) -> None:
     client.reply.ok()
 
 
-def _receive_from_primary(server: Server, client: Client, message: Question | Farewell | None) -> None:
+def _receive_from_primary(server: Server, client: Client, message: Question | Farewell | AboutUsers | None) -> None:
+    if isinstance(message, AboutUsers):
+        questions.remove_from_stream(server, client)
+        shared_users.receive(server, shared_users.peer_of(client), message.text)
+        return
     questions.receive_question(server, client, message if isinstance(message, Question) else None)
     if isinstance(message, Farewell):
         synchronous.receive_farewell(server, message)
+
+
+def _receive_from_replica(server: Server, client: Client, option: bytes, value: bytes) -> None:
+    if option == b"users":
+        shared_users.receive(server, shared_users.peer_of(client), value)
+    else:
+        orders.give_way(server)
 
 
 def _receive_report(server: Server, client: Client, value: bytes) -> None:

@@ -26,6 +26,7 @@ from trivet_node.server.connections.limits import limit_output
 from trivet_node.server.execution.execute import call_observed
 from trivet_node.server.replication import bookmarks
 from trivet_node.server.state import Server
+from trivet_node.server.users import orders as shared_users
 from trivet_node.values.progress import PROGRESS, release
 from trivet_wire import errors
 
@@ -75,6 +76,7 @@ def execute(server: Server, client: Client, arguments: list[bytes]) -> None:
         client.reply.null_array()
         return
     unwatch_all(server, client)
+    size = len(client.reply)
     client.reply.array(len(client.queued))
     server.stopwatch.start()
     for item in client.queued:
@@ -99,6 +101,8 @@ def execute(server: Server, client: Client, arguments: list[bytes]) -> None:
     discard_transaction(server, client)
     # Each command has propagated its own changes.
     server.propagation.rewrite_as([])
+    if server.shared_users.changes:
+        shared_users.hold(server, client, size, is_transaction=True)
 
 
 def _watched_key_expired(server: Server, client: Client) -> bool:

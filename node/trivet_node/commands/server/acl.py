@@ -8,71 +8,72 @@ from trivet_node.commands.documentation import help_
 from trivet_node.server.connections import acl
 from trivet_node.server.execution.tracking import send_broadcasts
 from trivet_node.server.state import Server
-from trivet_wire.acl import file, replies
+from trivet_node.server.users import lines, local, orders
+from trivet_wire.acl import replies
+from trivet_wire.acl.users import Users
 from trivet_wire.commands import acl as shared
 from trivet_wire.commands.acl import PASSWORD_DIGITS_MAX
 
 
 def setuser(server: Server, client: Client, arguments: list[bytes]) -> None:
     """ACL SETUSER username [rule ...]."""
-    is_new = server.users.find(arguments[2]) is None
-    send_broadcasts(server)
-    user = shared.set_user(server.users, arguments)
-    if not is_new:
-        own = acl.clients_of(server, [user])
-        acl.update_clients(server, None if user is server.users.default else own)
-        acl.close_clients(server, [one for one in own if not _may_keep_subscriptions(one)], client)
-    auto_save(server)
-    client.reply.ok()
 
+    def run() -> None:
+        is_new = server.users.find(arguments[2]) is None
+        send_broadcasts(server)
+        user = shared.set_user(server.users, arguments)
+        if not is_new:
+            own = acl.clients_of(server, [user])
+            acl.update_clients(server, None if user is server.users.default else own)
+            acl.close_clients(server, [one for one in own if not local.may_keep_subscriptions(one)], client)
+        local.end_command(server)
+        client.reply.ok()
 
-def _may_keep_subscriptions(client: Client) -> bool:
-    channels = [*client.channels, *client.shard_channels]
-    return client.user is None or client.user.allows_subscriptions(channels, client.patterns)
+    edit = lines.with_rules(server.users, arguments[2], arguments[3:])
+    orders.change(server, client, run, edit, lines.digest(map(lines.quoted, arguments[2:])))
 
 
 def deluser(server: Server, client: Client, arguments: list[bytes]) -> None:
     """ACL DELUSER username [username ...]."""
-    removed = shared.delete_users(server.users, arguments)
-    acl.close_clients(server, acl.clients_of(server, removed), client)
-    auto_save(server)
-    client.reply.integer(len(removed))
+
+    def run() -> None:
+        removed = shared.delete_users(server.users, arguments)
+        acl.close_clients(server, acl.clients_of(server, removed), client)
+        local.end_command(server)
+        client.reply.integer(len(removed))
+
+    orders.change(server, client, run, lines.patch({}, map(lines.quoted, arguments[2:])))
 
 
 def load(server: Server, client: Client, arguments: list[bytes]) -> None:
     """ACL LOAD."""
-    send_broadcasts(server)
-    removed = shared.load_users(server.users, server.config.aclfile, server.drivers.config.read_acl_file)
-    acl.update_clients(server)
-    acl.close_clients(server, acl.clients_of(server, removed), client)
-    client.reply.ok()
+    fresh = Users(server.users.catalog, allow_channels=server.users.allow_channels)
+    shared.load_users(fresh, server.config.aclfile, server.drivers.config.read_acl_file)
+    loaded = lines.lines_of(fresh)
+
+    def run() -> None:
+        send_broadcasts(server)
+        removed = server.users.replace(fresh)
+        acl.update_clients(server)
+        acl.close_clients(server, acl.clients_of(server, removed), client)
+        local.note_configured(server)
+        client.reply.ok()
+
+    orders.change(server, client, run, lambda _: loaded)
 
 
 def save(server: Server, client: Client, arguments: list[bytes]) -> None:
     """ACL SAVE."""
     if not server.config.aclfile:
         raise CommandError(replies.NO_ACL_FILE)
-    if _write_file(server):
+    if local.write_acl_file(server):
         raise CommandError(replies.ACL_FILE_NOT_SAVED)
     client.reply.ok()
 
 
-def auto_save(server: Server) -> None:
-    """Save changed users as `aclfile-auto-save` asks. Raises CommandError, but the change stays in effect."""
-    config = server.config
-    if config.aclfile:
-        if config.aclfile_auto_save != "no" and (failure := _write_file(server)):
-            raise CommandError(replies.change_not_saved("ACL", failure))
-    elif config.aclfile_auto_save == "yes" and config.config_file and (reason := server.drivers.config.rewrite_users()):
-        raise CommandError(replies.change_not_saved("configuration", reason))
-
-
-def _write_file(server: Server) -> str | None:
-    """Return the reason of a failure, or None."""
-    failure = server.drivers.config.write_acl_file(file.render(server.users))
-    if failure:
-        server.log.warning(f"Failed to write the ACL file {server.config.aclfile}: {failure}")
-    return failure or None
+def share(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """ACL SHARE."""
+    orders.declare(server, client)
 
 
 def genpass(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -108,6 +109,7 @@ COMMANDS: Final[tuple[Command, ...]] = (
         Command("acl|log", -2, log, ADMIN | _FLAGS),
         Command("acl|save", 2, save, ADMIN | _FLAGS),
         Command("acl|setuser", -3, setuser, ADMIN | _FLAGS),
+        Command("acl|share", 2, share, ADMIN | NOSCRIPT | STALE),
         Command("acl|users", 2, shared.user_names, ADMIN | _FLAGS),
         Command("acl|whoami", 2, shared.whoami, _FLAGS),
     ),

@@ -9,7 +9,6 @@ from trivet_node.clients.client import Client
 from trivet_node.clients.limits import is_enabled_for
 from trivet_node.command import ADMIN, LOADING, NOSCRIPT, STALE, Command, CommandError, container
 from trivet_node.commands.documentation import help_
-from trivet_node.commands.server.acl import auto_save
 from trivet_node.config.in_sync import ATTRIBUTES, sync_conflict
 from trivet_node.config.kinds import SettingError
 from trivet_node.config.options import Setting, list_without_effect
@@ -21,7 +20,10 @@ from trivet_node.server.persistence import aof, aof_history
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_node.server.synchronous import orders
+from trivet_node.server.users import lines, local
+from trivet_node.server.users import orders as shared_users
 from trivet_wire import errors
+from trivet_wire.acl.users import DEFAULT, password_rules
 from trivet_wire.config_text import to_bytes, to_text
 from trivet_wire.glob import glob_match
 
@@ -61,9 +63,17 @@ def set_(server: Server, client: Client, arguments: list[bytes]) -> None:
         except SettingError as error:
             raise CommandError(to_bytes(_FAILED % (name, error))) from error
     finish = partial(_set_values, server, client, rows, values)
-    if not (_excludes_sync(server, values) and orders.end_unchosen_mode(server, client, finish)):
+    if _excludes_sync(server, values) and orders.end_unchosen_mode(server, client, finish):
+        return
+    if "requirepass" in values and values.get("acl_shared", True) and values.get("replication_mode") != "async":
+        edit = lines.with_rules(server.users, DEFAULT, password_rules(to_bytes(values["requirepass"])))
+        shared_users.change(server, client, finish, edit)
+    else:
         finish()
-        synchronous.advance(server)
+    synchronous.advance(server)
+    if "acl_shared" in values or "replication_mode" in values:
+        server.shared_users.follow_settings(shared_users.may_share(server))
+        server.tick_soon()
 
 
 def _excludes_sync(server: Server, values: dict[str, Any]) -> bool:
@@ -86,7 +96,7 @@ def _set_values(server: Server, client: Client, rows: list[tuple[str, Setting]],
         orders.note_named_mode(server)
     _warn_without_effect(server, rows)
     if "requirepass" in values:
-        auto_save(server)
+        local.end_command(server)
     client.reply.ok()
 
 

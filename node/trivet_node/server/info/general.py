@@ -31,6 +31,7 @@ def server_info(server: Server) -> Fields:
         *BUILD_FIELDS,
         ("trivet_fallbacks", fallbacks.info_value()),
         *SOURCE_FIELDS,
+        ("acl_shared", str(int(server.shared_users.state.is_shared))),
         ("redis_mode", "cluster" if config.cluster_enabled else "standalone"),
         ("os", OPERATING_SYSTEM),
         ("arch_bits", "64"),

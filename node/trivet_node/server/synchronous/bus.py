@@ -23,7 +23,7 @@ from trivet_node.server.state import Server
 from trivet_node.server.synchronous.machine.electorate import Candidate, Rank, choose
 from trivet_wire.addresses import host_and_port
 from trivet_wire.places import HOST_ID, ZONE, place_of
-from trivet_wire.record.messages import VOTERS_MIN, Report, Request, encode, member_nodes, voter_id
+from trivet_wire.record.messages import VOTERS_MIN, Report, Request, UsersMessage, encode, member_nodes, voter_id
 from trivet_wire.silence import NO_LIMIT_MS
 
 _DOWN_AFTER_MS: Final = 2000
@@ -138,7 +138,7 @@ def _candidate(state: ClusterState, node: ClusterNode, voters: set[str]) -> Cand
     return Candidate(node.id, place, Rank.MYSELF if node is state.myself else rank, node.id in voters)
 
 
-def send(server: Server, link: int, shard_id: str, message: Request | Report) -> None:
+def send(server: Server, link: int, shard_id: str, message: Request | Report | UsersMessage) -> None:
     assert server.cluster is not None
     state, parts = server.cluster.state, [shard_id.encode(), encode(message).encode()]
     data = messages.encode_message(messages.RECORD, sending.short_header(state), parts)

@@ -62,6 +62,8 @@ def start(server: Server, found: Start) -> bool:
     """Return whether the voters decide when this node serves. Raises OSError if the state file cannot be written."""
     if found.saved.node_id:
         state_file.restore(server, found)
+    if server.keyspace.size() != 0:
+        server.shared_users.note_own_data()
     server.synchronous.start(server.stopwatch.clock.monotonic_ms(), has_files=found.has_files)
     advance(server)
     return bool(server.synchronous.in_sync.members())

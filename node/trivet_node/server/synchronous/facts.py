@@ -37,6 +37,7 @@ def collect(server: Server) -> NodeFacts:
         successor=replication.failover.member if is_primary and replication.failover.state == IN_PROGRESS else "",
         waiting_ms=server.held_replies.waiting_ms(),
         is_stopping=server.shutdown.is_waiting(),
+        lacks_users=server.shared_users.is_behind,
         peers_seen_ms=server.held_replies.now_ms,
     )
 

@@ -117,6 +117,7 @@ def leave_cluster(server: Server) -> None:
         state = server.cluster.state
         state.myself.shard_id = new_id(state.random)
     own_votes.reset(server)
+    server.shared_users.forget()
     server.tick_soon()
 
 

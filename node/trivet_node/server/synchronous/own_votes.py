@@ -101,7 +101,7 @@ def _report_of(server: Server, due: DueReport, silent_ms: int) -> Report:
     down_after_ms, derives_limits = bus.limits(server)
     is_current = due.link == MEMBER_LINK and due.vote.decided == server.synchronous.in_sync.configuration
     return Report(
-        server.synchronous.voter.name(_own_id(server)),
+        own_name(server),
         due.vote,
         shard_id=due.shard_id,
         down_after_ms=down_after_ms,
@@ -111,6 +111,10 @@ def _report_of(server: Server, due: DueReport, silent_ms: int) -> Report:
         primary_silent_ms=silent_ms,
         candidacy=server.synchronous.candidacy() if is_current else None,
     )
+
+
+def own_name(server: Server) -> str:
+    return server.synchronous.voter.name(_own_id(server))
 
 
 def _own_id(server: Server) -> str:

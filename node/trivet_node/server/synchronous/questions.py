@@ -79,15 +79,23 @@ def give_up(server: Server) -> None:
             server.close_client(replica.client, CLOSE_AFTER_REPLY)
 
 
-def receive_question(server: Server, client: Client, question: Question | None) -> None:
-    """Remove a REPLCONF LEASE from the stream. If it is a question, acknowledge() answers it."""
+def remove_from_stream(server: Server, client: Client) -> PrimaryLinkState | None:
+    """Keep the running REPLCONF LEASE out of the offset. Return None if `client` is not the link to the primary."""
     link = server.replication.primary_link
     if link is None or link.client is not client:
-        return
+        return None
     if link.unforwarded_bytes() != 0:
         feed_stream(server, link.take_applied(), link.has_write)
     link.set_applied(client.parser.consumed())
     link.take_applied()
+    return link
+
+
+def receive_question(server: Server, client: Client, question: Question | None) -> None:
+    """Take a REPLCONF LEASE. If it is a question, acknowledge() answers it."""
+    link = remove_from_stream(server, client)
+    if link is None:
+        return
     link.question, link.is_answer_deferred = question, False
     if question is not None:
         member = server.local_member
@@ -126,7 +134,7 @@ def answer_while_busy(server: Server, link: PrimaryLinkState, data: bytes, statu
     `status` is BUSY, or MEMBER if this node only waits for its disk, which must not make it late.
     """
     server.drivers.cron.tick_by(server.monotonic_ms)
-    messages = [one for one in map(parse_from_primary, link.read_ahead(data)) if one is not None]
+    messages = [one for one in map(parse_from_primary, link.read_ahead(data)) if isinstance(one, Question | Farewell)]
     question = messages[-1] if messages else None
     # After a farewell, another lease would only delay this node's takeover.
     if not isinstance(question, Question) or server.replication.divergence:

@@ -15,6 +15,7 @@ import attrs
 from trivet_deploy.histories import shrinking
 from trivet_deploy.internal.selftest.excuses import Reason
 from trivet_deploy.internal.selftest.load import Load
+from trivet_deploy.internal.selftest.load.users import UserChanges
 from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.rules import watch_rules
 from trivet_deploy.internal.selftest.seeds.healthy_roles import HealthyRoles
@@ -94,6 +95,7 @@ class _Run:
         load = Load(system, outcome.plan.workloads, has_sessions=outcome.plan.has_sessions)
         outcome.requests, outcome.resumed = load.counts, load.sessions.counts
         load.start()
+        self._users = UserChanges(system, load.conditions)
         system.world.run(_WARM_UP_MS)
         backups = {node: node.storage.files() for node in system.nodes}
         self._scene = Scene(system, load, Operator(system), Promise(system, load.conditions), backups)
@@ -260,6 +262,7 @@ class _Run:
             stuck = [f"the operator cannot {name}: {operator.problem}" for name in operator.running]
             raise BrokenRule(f"not healed: {'; '.join(filter(None, [system.defect(gone), *stuck]))}")
         scene.load.check(gone)
+        self._users.check(gone)
 
 
 def shrink(failed: Outcome) -> Outcome:

@@ -34,6 +34,8 @@ class NodeFacts:
     is_stopping: bool = False
     # When `peers` were true: at the last burst, because an answer may wait in a socket since.
     peers_seen_ms: int = 0
+    # Since its start, the node has not learned the latest shared users.
+    lacks_users: bool = False
 
 
 class Action(Enum):

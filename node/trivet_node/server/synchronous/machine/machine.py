@@ -448,7 +448,7 @@ class SyncMachine:
         if in_sync.state is State.PROMOTING:
             return self.wait_for_voters() if in_sync.proposal else "waiting for leases to end"
         if in_sync.state is not State.FOLLOWS or (in_sync.may_acknowledge() and is_linked):
-            return ""
+            return f"waiting for the users that {self.voters_name()} have decided" if node.lacks_users else ""
         if in_sync.is_member() and self.voting.lacks_voters():
             return self.wait_for_voters()
         missing = [one.address for one in in_sync.members() if not has_returned(one) and one != in_sync.myself]
@@ -615,7 +615,7 @@ class SyncMachine:
     def _replies_of_primary(self, serves_alone: bool) -> Effect:
         in_sync, node = self.in_sync, self._node
         timeout_ms = self._down_after_ms + _REMOVAL_MS
-        if self._has_saved_role and not self.save_error and not node.successor:
+        if self._has_saved_role and not (self.save_error or node.successor or node.lacks_users):
             return Serve([member_name(one) for one in in_sync.waits_for()], timeout_ms)
         if serves_alone:
             self._changed_ms = node.now_ms

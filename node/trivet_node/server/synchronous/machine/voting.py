@@ -186,6 +186,10 @@ class Voting:
         """Return the links with a report about this shard. The others may still report on the node's former shard."""
         return self._connections().keys()
 
+    def sentinel_links(self) -> list[int]:
+        """Return the links of this shard's sentinels, without those of 0.11."""
+        return [link for link, report in self._connections().items() if report.replaces_voters is not None]
+
     def has_node_voters(self) -> bool:
         decided = self.decided()
         return decided is not None and any(map(is_node, decided.voters))
