@@ -7,12 +7,17 @@
 set -eu
 password=${TRIVET_PASSWORD:-${REDIS_PASSWORD:-${VALKEY_PASSWORD:-}}}
 [ -z "$password" ] || export REDISCLI_AUTH="$password"
+# The password of the container can be outdated, unlike the secret that its server has saved.
+secret=$(sed -n 's/^server-secret "\{0,1\}\([0-9A-Za-z]*\)"\{0,1\}$/\1/p' /data/node.conf /data/sentinel.conf 2>/dev/null | tail -n 1)
 
-# Ask a server on this machine. Fail if the reply does not match the pattern.
+# Ask a server on this machine. Fail if the reply does not match the pattern. Our redis-cli reads a password's file.
 replies() { # PORT PATTERN COMMAND...
     port=$1 pattern=$2
     shift 2
-    timeout 3 redis-cli -p "$port" "$@" 2>/dev/null | grep -q "$pattern"
+    reply=NOAUTH
+    [ -z "$secret" ] || reply=$(REDISCLI_AUTH=$secret timeout 3 redis-cli --user 'internal connection' -p "$port" "$@" 2>/dev/null) || true
+    case $reply in NOAUTH*) reply=$(timeout 3 redis-cli -p "$port" "$@" 2>/dev/null) || true ;; esac
+    printf '%s\n' "$reply" | grep -q "$pattern"
 }
 
 node_serves() { # PORT

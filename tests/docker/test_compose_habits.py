@@ -139,18 +139,10 @@ def test_the_commands_of_ci_build_the_image_and_end_with_a_true_status(project, 
 
 def change_the_password_while_running(project):
     """Follow docs/security.md, so that the volumes have a password that no variable names."""
-    for server in (*NODES, *SENTINELS):
-        assert project.ask(server, "acl", "setuser", "default", ">second") == "OK"
-    for node in NODES:
-        assert project.ask(node, "config", "set", "masterauth", "second") == "OK"
-    for sentinel in SENTINELS:
-        assert project.ask(sentinel, "sentinel", "set", "trivet", "auth-pass", "second") == "OK"
-        assert project.ask(sentinel, "sentinel", "config", "set", "sentinel-pass", "second") == "OK"
-    for node in NODES:
-        assert project.ask(node, "config", "set", "requirepass", "second") == "OK"
-        assert project.ask(node, "config", "rewrite", password="second") == "OK"
-    for sentinel in SENTINELS:
-        assert project.ask(sentinel, "acl", "setuser", "default", "resetpass", ">second") == "OK"
+    for step in ("set", "drop-old"):
+        project.run(f"exec -T -e TRIVET_NEW_PASSWORD=second node-1 trivet password {step}")
+    for server in ("node-6", "sentinel-3"):
+        assert project.ask(server, "ping", password="second") == "PONG"
 
 
 def test_a_restart_with_other_variables_and_an_empty_sentinel_keeps_users_and_fails_over(project):

@@ -107,18 +107,20 @@ def test_new_certificates(site: Site) -> None:
 
 
 def test_the_documented_commands_change_the_password(site: Site) -> None:
-    require_redis_server()
-    functions, first, second = examples("docs/security.md", "sh", "Change the password")
+    assert len(PAGE.partition("## Change the password")[2].partition("\n## ")[0].strip().splitlines()) <= 10
+    [commands] = examples("docs/security.md", "sh", "Change the password")
+    variable, first, second = commands.splitlines(keepends=True)
     old, new = site.password, "a 'new\" $one"
-    sentinels = " ".join(str(sentinel.address) for sentinel in site.plan.sentinels)
-    variables = {"OLD": old, "NEW": new, "NODE": str(site.address), "SENTINELS": sentinels, "NAME": "trivet"}
+    variables = {"NEW": new, "NODE": str(site.address)}
     with site.writes():
-        site.follow(functions + first, {}, **variables)
+        site.follow(variable + first, {}, **variables)
+        assert {call(server.port, "AUTH", each) for server in site.plan.servers for each in (old, new)} == {b"OK"}
         site.password = new
-        site.follow(functions + second, {}, **variables)
+        site.follow(variable + second, {}, **variables)
         check = [str(call(server.port, "AUTH", old))[:9] for server in site.plan.servers]
         assert set(check) == {"WRONGPASS"}
-        site.up("--password", new)
+        site.up()
+        assert site.plan.options.password == new
         for server in (site.replicas()[0], site.plan.sentinels[0]):
             site.trivet("restart", server.address)
         site.wait_until_settled()
@@ -144,9 +146,11 @@ def test_users_with_few_rights(site: Site) -> None:
             rules = [rule for name in names for rule in documented_rules(name)]
             for node in site.plan.nodes:
                 site.call(node.address, "ACL", "SETUSER", user, "on", f">{site.password}", *rules)
+        # Servers with a secret would not log in as these users.
         for node in site.plan.nodes:
-            site.call(node.address, "CONFIG", "SET", "masteruser", "node")
+            site.call(node.address, "CONFIG", "SET", "masteruser", "node", "server-secret", "")
         for sentinel in site.plan.sentinels:
+            site.call(sentinel.address, "SENTINEL", "CONFIG", "SET", "server-secret", "")
             site.call(sentinel.address, "SENTINEL", "SET", "trivet", "auth-user", "sentinel")
         site.fail_over(site.replicas()[0].address)
         site.trivet("cluster", "rebalance", site.address, "--yes")

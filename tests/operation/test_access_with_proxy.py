@@ -10,7 +10,7 @@ import trio
 
 from tests.operation.site import TIMEOUT_S, Site
 from tests.support.manual import examples
-from tests.support.processes import HOST, require_redis_server, wait_until
+from tests.support.processes import HOST, wait_until
 from trivet_client import Options
 from trivet_deploy.admin.monitoring.families import families
 from trivet_deploy.admin.monitoring.monitor import open_monitor
@@ -52,17 +52,10 @@ def check_failover(site: Site) -> None:
     assert site.call(proxy, "INCR", "count") == 2
 
 
-def change_password(site: Site, new: str, tell_proxy: bool) -> None:
-    require_redis_server()
-    function, first, second = examples("docs/security.md", "sh", "Change the password")
-    sentinels = " ".join(str(each.address) for each in site.plan.sentinels)
-    variables = {"NODE": str(site.plan.nodes[0].address), "SENTINELS": sentinels}
-    variables |= {"OLD": site.password, "NEW": new, "NAME": "mymaster"}
-    site.follow(function + first, {}, **variables)
+def change_password(site: Site, new: str) -> None:
+    [commands] = examples("docs/security.md", "sh", "Change the password")
+    site.follow(commands, {}, NEW=new, NODE=str(site.plan.proxies[0].address))
     site.password = new
-    if tell_proxy:
-        site.up("--password", new)
-    site.follow(function + second, {}, **variables)
 
 
 async def metrics(site: Site) -> list[tuple[str, str | None, float]]:
@@ -74,22 +67,24 @@ async def metrics(site: Site) -> list[tuple[str, str | None, float]]:
 
 def test_the_documented_commands_change_the_password(site: Site) -> None:
     create(site)
-    change_password(site, "a 'new\" $one", tell_proxy=True)
+    change_password(site, "a 'new\" $one")
     restart(site, site.plan.sentinels)
     check_failover(site)
 
 
 @pytest.mark.release
-def test_a_forgotten_proxy_shows_in_the_status_and_the_metrics(site: Site) -> None:
+def test_a_proxy_that_cannot_log_in_shows_in_the_status_and_the_metrics(site: Site) -> None:
     create(site)
-    change_password(site, "new", tell_proxy=False)
+    change_password(site, "new")
+    for sentinel in site.plan.sentinels:
+        site.call(sentinel.address, "SENTINEL", "CONFIG", "SET", "sentinel-pass", "new", "server-secret", "")
     for sentinel in site.plan.sentinels:
         site.call(sentinel.address, "CLIENT", "KILL", "USER", "default")
     wait_for_proxy(site, "lost 3 of 3 sentinels (login refused)")
     found = trio.run(metrics, site)
     assert ("trivet_proxy_answering_sentinels", None, 0) in found
     assert found.count(("trivet_proxy_lost_sentinel", "login_refused", 1)) == 3
-    site.up("--password", "new")
+    restart(site, site.plan.proxies)
     check_failover(site)
 
 

@@ -108,6 +108,19 @@ def test_a_plain_node_cannot_join(hosts, lines, password, remedy, way_in):
     wait_until_linked(member, stranger)
 
 
+def test_the_secret_of_the_servers_opens_the_bus_and_a_revoked_masterauth_does_not(hosts):
+    a, b = hosts
+    lines = ["server-secret sesame", "requirepass new", "masterauth old"]
+    member = Server(a, 7001, *CLUSTER, lines=lines, password="new")
+    other = Server(b, 7001, *CLUSTER, lines=["server-secret wrong", "requirepass old"], password="old")
+    other.call("CLUSTER", "MEET", A, 7001)
+    wait_until(lambda: f"Refused {B}" in member.log() or member.received(), TIMEOUT_S, "the member has decided")
+    assert member.received() == other.received() == 0
+    assert other.call("CLUSTER", "RESET") == other.call("CONFIG", "SET", "server-secret", "sesame") == "OK"
+    other.call("CLUSTER", "MEET", A, 7001)
+    wait_until_linked(member, other)
+
+
 @pytest.mark.release
 def test_a_node_that_requires_no_secret_admits_a_plain_one(hosts):
     a, b = hosts

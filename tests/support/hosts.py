@@ -57,7 +57,7 @@ class Host:
         self._create(
             "--name", self.name, own_name, "--network", self.network, "--no-healthcheck", "--cap-add", "NET_ADMIN"
         )
-        variables = f"HOST={self.name} PASSWORD={PASSWORD} SECRET=f5e4d3c2b1a0\n"
+        variables = f"HOST={self.name} PASSWORD={PASSWORD}\n"
         self._run(variables + DESCRIBE + LOAD + self.INSTALL, check=True)
         if authority:
             self.copy_certificates(authority)

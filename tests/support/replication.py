@@ -88,7 +88,7 @@ class ReplicationLink:
 
     def _run_handshake(self, purpose: bytes) -> None:
         replication_id, next_offset = self.replica.server.replication.resume_point()
-        handshake = Handshake(ReplicaIdentity("", "", 7000, self.replica.name), replication_id, next_offset, purpose)
+        handshake = Handshake(ReplicaIdentity([], 7000, self.replica.name), replication_id, next_offset, purpose)
         while handshake.outcome == NOT_ANSWERED:
             self.primary.engine.feed(self.on_primary, handshake.next_request())
             line, _, self._rest = self.on_primary.reply.take().lstrip(b"\n").partition(b"\r\n")

@@ -12,6 +12,7 @@ option_keys      the keys that a request names in its options
 waits            the timeouts of requests that block
 help             encodes the replies to CONTAINER HELP
 server_info      the fields of INFO server that nodes and sentinels share
+server_secret    how servers log in at each other
 errors           the texts of errors
 reply_reader     reads replies from bytes
 reply_parsing    parses maps and INFO

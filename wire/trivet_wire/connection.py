@@ -19,6 +19,7 @@ from trivet_wire.process.portable import is_readable
 from trivet_wire.replies import encode_command
 from trivet_wire.reply_reader import INCOMPLETE, ConnectionClosed, ErrorReply, Reply, reply_reader
 from trivet_wire.resolving import resolving
+from trivet_wire.server_secret import is_secret_login
 from trivet_wire.tcp import open_tcp
 
 __all__ = [
@@ -91,6 +92,16 @@ class Connection:
         """Send one request and return its reply."""
         await self.send(encode_request(arguments))
         return await self.receive()
+
+    async def log_in(self, requests: Sequence[Sequence[bytes]]) -> ErrorReply | None:
+        """Try the result of login_requests(). Return the error if the peer has refused a password, or else None."""
+        for request in requests:
+            reply = await self.call(*request)
+            if not isinstance(reply, ErrorReply):
+                break
+            if not is_secret_login(request):
+                return reply
+        return None
 
     def is_quiet(self) -> bool:
         """Return whether there is nothing to receive. An idle connection with something to receive has been closed."""

@@ -15,7 +15,7 @@ from typing import Final
 import attrs
 import click
 
-from trivet_deploy.cli.connecting import TLS_FILES, TLS_VARIABLE
+from trivet_deploy.cli.connecting import TLS_FILES, TLS_VARIABLE, password_in_file
 from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.model.settings import SHIPPED, Configuration
 from trivet_deploy.servers.launcher.folders import edited, write_private
@@ -99,9 +99,7 @@ class _Host:
 )
 @click.option("--proxy", is_flag=True, help="One primary with two replicas behind proxies, in place of a cluster.")
 @click.option("--password", envvar="TRIVET_PASSWORD", default="", help="Password of all servers.")
-@click.option(
-    "--cluster-secret", envvar="TRIVET_CLUSTER_SECRET", default="", help="Secret of the bus, if not the password."
-)
+@click.option("--cluster-secret", envvar="TRIVET_CLUSTER_SECRET", default="", help="A separate secret for the bus.")
 @click.option("--set", "settings", multiple=True, metavar="NAME=VALUE", help="A further setting for the nodes.")
 @click.option(
     "--tls-dir",
@@ -128,10 +126,11 @@ def configure(
     """Write the configuration files for one of three hosts, with synchronous replication and a password.
 
     Each host gets a sentinel, and either two nodes of a cluster, or a node and a proxy. Name the hosts in the same
-    order on all three. The command starts nothing, and keeps files that exist.
+    order on all three. The command starts nothing, and keeps files that exist. The servers get their common secret
+    from `trivet form`.
     """
     _check_hosts(name, hosts)
-    if not password:
+    if not (password := password or password_in_file()):
         raise click.UsageError("other hosts can reach these servers, so set TRIVET_PASSWORD or --password")
     step = tls_step or ("require" if tls_dir else "off")
     certificates = [] if step == "off" else _certificate_lines(tls_dir, name)

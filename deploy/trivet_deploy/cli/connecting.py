@@ -8,6 +8,7 @@ from typing import Any, Final, TypeVar
 import click
 
 from trivet_client import Options
+from trivet_deploy.cli.password_files import PasswordFileError, password_of
 from trivet_wire.addresses import Address, parse_address
 from trivet_wire.client_tls import ClientFiles
 
@@ -62,7 +63,15 @@ def client_options(
         # An ssl.SSLError is an OSError, too.
         source = f"{', '.join(TLS_FILES)} in {TLS_VARIABLE}={directory}" if directory else "--tls"
         raise click.UsageError(f"{source}: {error}") from error
-    return Options(username=user, password=password or None, tls=context)
+    return Options(username=user, password=password or password_in_file() or None, tls=context)
+
+
+def password_in_file() -> str:
+    """Return the password in the file that TRIVET_PASSWORD_FILE or a like variable names, if any. Raises UsageError."""
+    try:
+        return password_of(PASSWORD_VARIABLES[1:])
+    except PasswordFileError as error:
+        raise click.UsageError(str(error)) from error
 
 
 def address_of(text: str) -> Address:

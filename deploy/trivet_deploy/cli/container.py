@@ -9,6 +9,7 @@ Nodes, sentinels and proxies run in this process: a second Python would slow the
 """
 
 import contextlib
+import json
 import os
 import pwd
 import shutil
@@ -22,6 +23,7 @@ from typing import Final, NoReturn
 from setproctitle import setthreadtitle
 
 from trivet_deploy import cli
+from trivet_deploy.cli.password_files import password_of
 from trivet_deploy.model import container
 from trivet_deploy.model.container import SettingsError, Start, as_options, further_options, name_of
 from trivet_wire.addresses import is_loopback
@@ -85,12 +87,14 @@ def _run(command: str, *arguments: str) -> int:
         setthreadtitle("trivet")
         return cli.main([command, *(arguments if _only_informs(arguments) else _SERVERS[command](*arguments))])
     if command == "up":
-        _execute("trivet", "up", "--dir", f"{DATA}/cluster", "--bind", "*", *_shape_options("--no-sync"), *arguments)
+        shape = [*_shape_options("--no-sync"), *_password_option()]
+        _execute("trivet", "up", "--dir", f"{DATA}/cluster", "--bind", "*", *shape, *arguments)
     if command == "faults":
         if not _variable("TRIVET_FAULTS_TOKEN"):
             raise SettingsError("faults needs a token: set TRIVET_FAULTS_TOKEN to a random word")
         options = ("--faults", "--faults-bind", "0.0.0.0", "--faults-port", "6999", "--port", "7000")
-        _execute("trivet", "run", *options, *_shape_options(), *arguments, "--", "sh", "-c", _IDLE)
+        shape = [*_shape_options(), "--password", _variable("TRIVET_PASSWORD")]
+        _execute("trivet", "run", *options, *shape, *arguments, "--", "sh", "-c", _IDLE)
     if command == "form":
         _check_further_options()
     from trivet_deploy.cli.group import is_command  # noqa: PLC0415 (servers do without click)
@@ -113,12 +117,6 @@ def node_arguments(*arguments: str) -> list[str]:
     """Return the arguments of `trivet node`. With the file /data/node.conf, bring the volume's files up to date."""
     file, options = _split(arguments)
     saved, template = DATA / "node.conf", TEMPLATES / "node.conf"
-    # The marker says that the node has had a secret since its first start. With another configuration file, the node's
-    # data can be anywhere.
-    marker = DATA / "cluster-secret-required"
-    is_from_image = file == [str(template)] or (file == [str(saved)] and not saved.exists())
-    if is_from_image and container.bus_secret(os.environ) and not (DATA / "nodes.conf").exists():
-        marker.touch()
     if file == [str(saved)] and not container.is_foreign_cluster_file((text := _read(saved)) or ""):
         from trivet_node.config.settings import SETTINGS  # noqa: PLC0415 (a sentinel does without the node)
 
@@ -129,19 +127,19 @@ def node_arguments(*arguments: str) -> list[str]:
             expand=_expanded,
             main_name=lambda name: SETTINGS[name].name if name in SETTINGS else name,
         )
-        start = container.node_start(os.environ, options, files, has_had_secret=marker.exists())
+        start = container.node_start(os.environ, options, files)
         if _save(start, saved):
             return [*file, *start.options]
-    return [*file, *_with_variables(file, options, has_had_secret=marker.exists())]
+    return [*file, *_with_variables(file, options)]
 
 
-def _with_variables(file: list[str], options: list[str], *, has_had_secret: bool = False) -> list[str]:
+def _with_variables(file: list[str], options: list[str]) -> list[str]:
     """Return the options of a node whose file is the user's own. A first or last `-` stands for standard input."""
     reads_input = "-" in options[:1] + options[-1:]
     if reads_input:
         options = options[1:] if options[0] == "-" else options[:-1]
     own = _lines_in(file)
-    lines = container.node_lines(os.environ, options, own, has_had_secret=has_had_secret)
+    lines = container.node_lines(os.environ, options, own)
     return ["-"] * reads_input + as_options(container.mode_defaults(os.environ, own + lines) + lines)
 
 
@@ -215,13 +213,14 @@ def _names_in(file: list[str], options: list[str]) -> set[str]:
 
 
 def _take_other_password(own: Collection[str] = ()) -> None:
-    """Let the variables of other images stand for TRIVET_PASSWORD, unless the server's `own` settings have a login."""
-    if _variable("TRIVET_PASSWORD") or any(name in own for name in ("requirepass", "aclfile", "user default")):
-        return
-    if password := next(filter(None, map(_variable, _OTHER_PASSWORDS)), ""):
+    """Set TRIVET_PASSWORD from a file, or from the variables of other images. Raises PasswordFileError.
+
+    Those of other images do not count if the server's `own` settings have a login.
+    """
+    has_login = any(name in own for name in ("requirepass", "aclfile", "user default"))
+    names = ("TRIVET_PASSWORD", *(() if has_login else _OTHER_PASSWORDS))
+    if password := next(filter(None, map(_variable, names)), "") or password_of(names):
         os.environ["TRIVET_PASSWORD"] = password
-    elif files := [f"{name}_FILE" for name in _OTHER_PASSWORDS if _variable(f"{name}_FILE")]:
-        raise SettingsError(f"this image does not read {files[0]}, so the server would be open: set TRIVET_PASSWORD")
 
 
 def _check_published_address() -> None:
@@ -282,11 +281,28 @@ def _shape_options(*for_async: str) -> list[str]:
     if (mode := _variable("TRIVET_REPLICATION_MODE")) not in modes:
         raise SettingsError("TRIVET_REPLICATION_MODE is sync or async")
     # As in the images of Redis, the published ports decide who gets in: each client comes from outside.
-    options = ["--set", "protected-mode=no", "--password", _variable("TRIVET_PASSWORD"), *modes[mode]]
+    options = ["--set", "protected-mode=no", *modes[mode]]
     for line in option_lines(further_options(os.environ)):
         name, _, value = config_line(*words_of(line) or [line]).partition(" ")
         options += ["--set", f"{name}={value}"]
     return options
+
+
+def _password_option() -> list[str]:
+    """Return the option of `trivet up`, unless `trivet password` has replaced the password of an unchanged variable."""
+    given, marker = _variable("TRIVET_PASSWORD"), DATA / "last-password-digests"
+    try:
+        stored = json.loads(_read(DATA / "cluster/cluster.json") or "")["plan"]["options"]["password"]
+    except (ValueError, LookupError, TypeError):
+        stored = given
+    now = [container.digest([config_line(each)]) for each in (given, stored)]
+    before = (_read(marker) or "").split()
+    # If the stored password is still that of the last start, that start may have failed before it took the variable.
+    if before[:1] == now[:1] and now[1] not in before:
+        return []
+    with contextlib.suppress(OSError):
+        DISK.replace_file(marker, [" ".join(now).encode()])
+    return ["--password", given]
 
 
 def _check_further_options() -> None:

@@ -1,5 +1,6 @@
 """The command line of `trivet form`."""
 
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
@@ -7,13 +8,16 @@ import attrs
 import click
 import trio
 
+from trivet_client import Options
 from trivet_deploy.admin.cluster.formation import Member, Progress, Roster
 from trivet_deploy.admin.cluster.upkeep import Upkeep
+from trivet_deploy.admin.monitoring.servers import find_servers
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
 from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.meter import Meter
 from trivet_deploy.signals import until_signal
 from trivet_deploy.tables import Terminal, echo
+from trivet_wire.addresses import Address
 
 
 @click.command("form")
@@ -62,6 +66,8 @@ def form_command(
 
     If the nodes are a cluster already, keep their roles and data. Nodes with new addresses find each other again, and
     those that have lost their data become replicas.
+
+    All nodes and sentinels get the same server-secret, with which they log in at each other.
     """
     if no_cluster and (spread or discover or no_sync):
         raise click.UsageError("--no-sync, --spread and --discover need a cluster")
@@ -69,9 +75,15 @@ def form_command(
     layout = attrs.evolve(layout, is_cluster=not no_cluster, options=client_options(**connection))
     if not watch:
         layout = attrs.evolve(layout, progress=Progress(partial(echo, err=True), meter=Meter(Terminal(stderr=True))))
-    upkeep = Upkeep(layout, None if discover is None else address_of(discover), spread, echo, not no_sync)
+    upkeep = Upkeep(
+        layout, None if discover is None else address_of(discover), spread, echo, not no_sync, _find_sentinels
+    )
     with errors_shown():
         trio.run(partial(_watch_until_signal, upkeep) if watch else upkeep.run_once, timeout_s)
+
+
+async def _find_sentinels(node: Address, options: Options) -> tuple[Sequence[Address], Options]:
+    return (await find_servers(node, options)).sentinels, options
 
 
 async def _watch_until_signal(upkeep: Upkeep, timeout_s: float) -> None:

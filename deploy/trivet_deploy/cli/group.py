@@ -41,6 +41,7 @@ _TASKS: dict[str, list[tuple[str, str | None, str]]] = {
         ("sentinel", None, "Run a sentinel, with the file and options of redis-sentinel."),
         ("proxy", None, "Run a proxy: one address that follows the primary."),
         ("form", "form:form_command", "Form a cluster of running nodes on any hosts."),
+        ("password", "password:password", "Set or change the password of all nodes and sentinels."),
         ("cluster", "cluster:cluster", "Check a cluster, call all nodes, move slots, add or remove nodes."),
     ],
     "Monitor": [

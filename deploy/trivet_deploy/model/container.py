@@ -1,6 +1,6 @@
 """The settings of a server in a container. They come from three places, and each setting has one home:
 
-    given       the container's variables and command      win at each start
+    given       the container's variables and command      win at each start, but a password only if it has changed
     saved       the server's files in the volume           win until the outside changes that setting
     template    the file of the image, or a mounted one    is the first saved file
 
@@ -35,7 +35,6 @@ _LAST_START: Final = "# From outside at the last start: "
 # Among those digests, that of `requirepass`, wherever it was set.
 _IN_EFFECT: Final = "password in effect"
 _DEFAULT_USER: Final = "user default"
-_SECRET_VARIABLE: Final = "TRIVET_CLUSTER_SECRET"
 _PLAIN_VARIABLES: Final = {
     "TRIVET_REPLICATION_MODE": "replication-mode",
     "TRIVET_HOST_ID": "host-id",
@@ -80,20 +79,18 @@ def further_options(variables: Variables, name: str = "TRIVET_SETTINGS") -> list
     return words
 
 
-def node_lines(variables: Variables, options: Sequence[str], own: Iterable[str], *, has_had_secret: bool) -> list[str]:
-    """Return the lines that a node is given. `own` are those of a file whose secret comes before the variables.
-
-    Without `has_had_secret`, the password alone does not become the secret, because the other nodes may still lack it.
-    It guards the bus all the same, but admits those members.
-    """
+def node_lines(variables: Variables, options: Sequence[str], own: Iterable[str]) -> list[str]:
+    """Return the lines that a node is given. `own` are those of a file whose bus secret comes before the variables."""
     lines = [*option_lines(further_options(variables)), *option_lines(options)]
     settings = {name: variables.get(variable, "") for variable, name in _PLAIN_VARIABLES.items()}
-    settings |= dict.fromkeys(("requirepass", "masterauth"), variables.get("TRIVET_PASSWORD", ""))
-    if (secret := bus_secret(variables)) and "cluster-secret" not in map(name_of, [*own, *lines]):
-        if has_had_secret or any(value for name, value in variables.items() if name.startswith(_SECRET_VARIABLE)):
-            settings["cluster-secret"] = secret
-        settings["cluster-secret-required"] = variables.get("TRIVET_CLUSTER_SECRET_REQUIRED") or "yes"
-        settings["cluster-secret-previous"] = variables.get("TRIVET_CLUSTER_SECRET_PREVIOUS", "")
+    settings |= dict.fromkeys(("requirepass", "masterauth"), password := variables.get("TRIVET_PASSWORD", ""))
+    if "cluster-secret" not in map(name_of, [*own, *lines]):
+        previous = variables.get("TRIVET_CLUSTER_SECRET_PREVIOUS", "")
+        # The previous secret alone would be the only one, which the next round of restarts could not prove.
+        settings["cluster-secret"] = variables.get("TRIVET_CLUSTER_SECRET") or (password if previous else "")
+        if settings["cluster-secret"] or password:
+            settings["cluster-secret-required"] = variables.get("TRIVET_CLUSTER_SECRET_REQUIRED") or "yes"
+            settings["cluster-secret-previous"] = previous
     return lines + [config_line(name, value) for name, value in settings.items() if value]
 
 
@@ -103,15 +100,11 @@ def mode_defaults(variables: Variables, own: Iterable[str]) -> list[str]:
     return ["appendfsync everysec"] if is_async and "appendfsync" not in map(name_of, own) else []
 
 
-def bus_secret(variables: Variables) -> str:
-    return variables.get(_SECRET_VARIABLE) or variables.get("TRIVET_PASSWORD", "")
-
-
 def as_options(lines: Iterable[str]) -> list[str]:
     return [f"--{line}" for line in lines]
 
 
-def node_start(variables: Variables, options: Sequence[str], files: NodeFiles, *, has_had_secret: bool) -> Start:
+def node_start(variables: Variables, options: Sequence[str], files: NodeFiles) -> Start:
     """Return how a node starts that keeps its settings and users in its volume. Raises SettingsError."""
     template, saved = _lines(files.template), _lines(files.saved or "")
     own = template if "appendfsync" in (last_start(saved) or {}) else template + saved
@@ -120,7 +113,10 @@ def node_start(variables: Variables, options: Sequence[str], files: NodeFiles, *
         # Only at the first start, because the sentinels decide afterwards.
         primary = variables.get("TRIVET_REPLICA_OF", "").split()
         saved = template + ([config_line("replicaof", *primary)] if primary else [])
-    given = node_lines(variables, options, files.expand(template), has_had_secret=has_had_secret)
+    given = node_lines(variables, options, files.expand(template))
+    if password := variables.get("TRIVET_PASSWORD"):
+        # Before 0.12, the password was also the secret of the bus. A copy would part this node from the others.
+        saved = [line for line in saved if line in template or words_of(line) != ["cluster-secret", password]]
 
     # A node refuses users in its configuration beside an ACL file, and those of an included file cannot move.
     lines = [line for line in (*template, *saved, *given) if words_of(line) != ["aclfile", USERS_FILE]]
@@ -187,9 +183,14 @@ def _merged(
     saved: list[str], template: list[str], given: list[str], name: Callable[[str], str], expand: Expand
 ) -> tuple[list[str], list[str]]:
     """Return the new saved lines, and those of `given` that apply."""
-    now = {each: _digest(lines) for each, lines in _by_name(template + given, name).items()}
+    now = {each: digest(lines) for each, lines in _by_name(template + given, name).items()}
     before = last_start(saved)
     changed = set() if before is None else {each for each in (*now, *before) if now.get(each) != before.get(each)}
+    is_outdated = before is not None and "requirepass" not in changed and _is_revoked(given, saved)
+    if is_outdated:
+        # The operator has changed the password of the running server, and not yet that of the container.
+        newer = {each for each in ("requirepass", *_LOGIN_USERS) if each not in changed and _value_in(saved, each)}
+        given = [line for line in given if name(line) not in newer]
     replaced = changed | set(map(name, given))
     for login, user in _LOGIN_USERS.items():
         # The container's password is that of `default`, and would not let another saved user log in.
@@ -211,15 +212,26 @@ def _merged(
     # The saved user `default` overrides `requirepass`, so it must follow each new value of that setting. Otherwise it
     # stays, because it has a second password while the operator changes the first.
     password = _value_in(expand(lines + given), "requirepass")
-    now[_IN_EFFECT] = _digest([config_line(password)])
+    now[_IN_EFFECT] = digest([config_line(password)])
     is_new = "requirepass" in replaced or (before or now).get(_IN_EFFECT) != now[_IN_EFFECT]
     for index, line in enumerate(lines):
-        if name(line) == _DEFAULT_USER and is_new:
-            is_accepted = _hashed(f">{password}") in map(_hashed, words_of(line) or [])
-            if "requirepass" in changed or (password and not is_accepted):
-                original = [] if password else originals.get(_DEFAULT_USER, [])
-                lines[index] = original[-1] if original else _with_password(line, password)
+        is_reset = name(line) == _DEFAULT_USER and is_new and not is_outdated
+        if is_reset and ("requirepass" in changed or (password and not _accepts(line, password))):
+            original = [] if password else originals.get(_DEFAULT_USER, [])
+            lines[index] = original[-1] if original else _with_password(line, password)
     return [_LAST_START + json.dumps(now, sort_keys=True), *lines], given
+
+
+def _is_revoked(given: list[str], saved: list[str]) -> bool:
+    """Return whether the `saved` lines have replaced the password that is `given`."""
+    if not (password := _value_in(given, "requirepass")):
+        return False
+    users = [line for line in saved if name_of(line) == _DEFAULT_USER]
+    return not _accepts(users[-1], password) if users else _value_in(saved, "requirepass") not in ("", password)
+
+
+def _accepts(user: str, password: str) -> bool:
+    return _hashed(f">{password}") in map(_hashed, words_of(user) or [])
 
 
 def last_start(saved: Iterable[str]) -> dict[str, str] | None:
@@ -237,7 +249,7 @@ def _by_name(lines: Iterable[str], name: Callable[[str], str]) -> dict[str, list
     return found
 
 
-def _digest(lines: Sequence[str]) -> str:
+def digest(lines: Sequence[str]) -> str:
     return hashlib.sha256(json.dumps(list(map(words_of, lines))).encode()).hexdigest()[:8]
 
 

@@ -85,7 +85,7 @@ class Configuration:
         return self.purpose in (Purpose.KUBERNETES, Purpose.PRODUCTION)
 
     def node_settings(self, password: str = "", cluster_secret: str = "") -> Settings:
-        """Return the settings that all nodes share. Without `cluster_secret`, the password also protects the bus."""
+        """Return the settings that all nodes share. Without `cluster_secret`, the password protects the bus."""
         settings: Settings = {"save": "", "appendonly": "yes" if self.shape.persistent else "no"}
         if self.is_sync:
             settings["replication-mode"] = "sync"
@@ -101,7 +101,7 @@ class Configuration:
             settings["aclfile-auto-save"] = "yes"
         if password:
             settings |= {"requirepass": password, "masterauth": password}
-        return settings | (self._cluster_settings(cluster_secret or password) if self.shape.is_cluster else {})
+        return settings | (self._cluster_settings(cluster_secret) if self.shape.is_cluster else {})
 
     def _cluster_settings(self, secret: str) -> Settings:
         settings: Settings = {"cluster-enabled": "yes", **self.failover_settings()}

@@ -28,6 +28,7 @@ from trivet_node.cluster.slots import slot_flags
 from trivet_node.command import Command, look_up
 from trivet_wire.replies import encode_command
 from trivet_wire.requests import ANY_BULK_LEN, RequestParser
+from trivet_wire.server_secret import is_secret_login
 from trivet_wire.slots import key_slot
 
 CONNECTING: Final = "connecting"
@@ -120,7 +121,7 @@ class SlotStream:
 class Export:
     """One export. Times are monotonic milliseconds."""
 
-    def __init__(self, migration: Migration, credentials: list[bytes], table: dict[bytes, Command]) -> None:
+    def __init__(self, migration: Migration, logins: list[list[bytes]], table: dict[bytes, Command]) -> None:
         self.migration: Migration = migration
         self.flags: bytes = slot_flags(migration.slots)
         self.stream: SlotStream = SlotStream(self.flags, table)
@@ -139,7 +140,8 @@ class Export:
         self._failed_pauses: int = 0
         self._retry_message: str = ""
         self._warns_at_pauses: int = _PAUSES_UNTIL_WARNING
-        self._credentials: list[bytes] = credentials
+        # The AUTH requests that the target has not refused yet.
+        self._logins: list[list[bytes]] = logins
         # The requests whose replies have not arrived.
         self._awaited: list[bytes] = []
         # Whether the target's replicas have everything that was sent.
@@ -173,7 +175,7 @@ class Export:
 
     def connected(self, now_ms: int) -> None:
         if not self.is_inquiry:
-            self.migration.change_state(SENDS_AUTH if self._credentials else SENDS_ESTABLISH, now_ms)
+            self.migration.change_state(SENDS_AUTH if self._logins else SENDS_ESTABLISH, now_ms)
 
     def snapshot_started(self, now_ms: int) -> None:
         self.migration.change_state(SNAPSHOT, now_ms)
@@ -221,7 +223,7 @@ class Export:
         if self.state == SENDS_AUTH:
             self.migration.change_state(READS_AUTH, now_ms)
             self._awaited.append(b"AUTH")
-            return encode_command([b"AUTH", *self._credentials])
+            return encode_command(self._logins[0])
         if self.state == SENDS_ESTABLISH:
             self.migration.change_state(READS_ESTABLISH, now_ms)
             return self._establish()
@@ -241,11 +243,10 @@ class Export:
 
     def ask(self, step: bytes, arguments: list[bytes]) -> bytes:
         """Return the first request of a connection, after the login if one is needed."""
-        login = b""
-        if self._credentials:
-            self._awaited.append(b"AUTH")
-            login = encode_command([b"AUTH", *self._credentials])
-        return login + self._request(step, arguments)
+        # These do not wait for each other. A refused login leaves the earlier one in effect, so the best comes last.
+        logins = [encode_command(login) for login in self._logins[::-1]]
+        self._awaited += [b"AUTH"] * len(logins)
+        return b"".join(logins) + self._request(step, arguments)
 
     def take_request(self) -> bytes:
         """Return the name of the request that the next reply belongs to."""
@@ -286,6 +287,9 @@ class Export:
             return
         if self.is_inquiry:
             self._handle_outcome(reply, now_ms)
+        elif reply.startswith(b"-") and request == b"AUTH" and is_secret_login(self._logins[0]):
+            self._logins = self._logins[1:]
+            self.connected(now_ms)
         elif reply.startswith(b"-"):
             self._handle_refusal(reply[1:], now_ms)
         elif request == b"AUTH":

@@ -40,6 +40,7 @@ from trivet_node.config.options import Setting, setting, settings_of
 from trivet_wire.addresses import fits_in_address
 from trivet_wire.memory_sizes import ULONG_MAX
 from trivet_wire.newer_options import NO_EFFECT_REASONS
+from trivet_wire.server_secret import login_requests
 from trivet_wire.version import REDIS_VERSION
 
 _HOST_NAME_MAX: Final = 255
@@ -305,6 +306,8 @@ class Config:
     replicaof: tuple[str, int] | None = setting(PrimaryAddress(), None, "slaveof", mutable=False)
     masterauth: str = setting(_TEXT, "")
     masteruser: str = setting(_TEXT, "")
+    # Only in Trivet: trivet_wire/server_secret.py.
+    server_secret: str = setting(_TEXT, "", hidden=True)
     replica_read_only: bool = setting(_YES_NO, True, "slave-read-only")
     replica_serve_stale_data: bool = setting(_YES_NO, True, "slave-serve-stale-data")
     replica_priority: int = setting(_NATURAL, 100, "slave-priority")
@@ -431,3 +434,8 @@ class Config:
 
 # All settings by name, aliases included.
 SETTINGS: Final[dict[str, Setting]] = settings_of(Config)
+
+
+def logins_of(config: Config) -> list[list[bytes]]:
+    """Return the AUTH requests that this node tries at other nodes, in their order."""
+    return login_requests(config.server_secret, config.masteruser, config.masterauth)

@@ -12,8 +12,8 @@ node can have the address of a failed primary. Without this check its replicas w
 from collections.abc import Callable
 from typing import Final, final
 
-from trivet_wire.config_text import to_bytes
 from trivet_wire.replies import encode_command
+from trivet_wire.server_secret import is_secret_login
 
 NOT_ANSWERED: Final = 0
 FULL_RESYNC: Final = 1
@@ -49,16 +49,15 @@ class HandshakeError(Exception):
 
 @final
 class ReplicaIdentity:
-    """The data that a replica sends about itself. Without authentication `password` is empty.
+    """The data that a replica sends about itself. `logins` is the result of login_requests().
 
     `primary_id` is the ID of its primary in the cluster, or empty.
     """
 
     def __init__(
-        self, user: str, password: str, listening_port: int, announced_host: str, primary_id: str = ""
+        self, logins: list[list[bytes]], listening_port: int, announced_host: str, primary_id: str = ""
     ) -> None:
-        self.user: str = user
-        self.password: str = password
+        self.logins: list[list[bytes]] = logins
         self.listening_port: int = listening_port
         self.announced_host: str = announced_host
         self.primary_id: str = primary_id
@@ -81,6 +80,7 @@ class Handshake:
         self.offset: int = next_offset
         self._requests: list[list[bytes]] = _requests(identity, replication_id, next_offset, purpose)
         self._last_request: bytes = b""
+        self._has_sent_secret: bool = False
         self._check_answer: Callable[[bytes], None] | None = None
 
     def add_exchange(self, message: bytes, check_answer: Callable[[bytes], None]) -> None:
@@ -99,6 +99,7 @@ class Handshake:
             return b""
         request = self._requests.pop(0)
         self._last_request = request[0] if request[0] != b"REPLCONF" else request[1]
+        self._has_sent_secret = is_secret_login(request)
         return encode_command(request)
 
     def has_sent_psync(self) -> bool:
@@ -121,6 +122,9 @@ class Handshake:
             # A primary that cannot write its files still has its data, which only its replicas can save then.
             if not line.startswith((b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted", b"-MISCONF")):
                 raise HandshakeError(f"Primary refused PING: {text}")
+        elif self._has_sent_secret:
+            if not line.startswith(b"-"):
+                self._requests = [request for request in self._requests if request[0] != b"AUTH"]
         elif line.startswith(b"-") and self._last_request == b"AUTH":
             raise HandshakeError(f"Primary refused AUTH: {text}")
         elif line.startswith(b"-" + WRONG_NODE):
@@ -142,16 +146,8 @@ class Handshake:
             raise HandshakeError(f"Unexpected reply to PSYNC: {text}")
 
 
-def auth_arguments(user: str, password: str) -> list[bytes]:
-    """Return the arguments of AUTH for masteruser and masterauth, none without a password."""
-    return [to_bytes(text) for text in (user, password) if text] if password else []
-
-
 def _requests(identity: ReplicaIdentity, replication_id: bytes, next_offset: int, purpose: bytes) -> list[list[bytes]]:
-    requests = [[b"PING"]]
-    credentials = auth_arguments(identity.user, identity.password)
-    if credentials:
-        requests.append([b"AUTH", *credentials])
+    requests = [[b"PING"], *identity.logins]
     requests.append([b"REPLCONF", b"listening-port", b"%d" % identity.listening_port])
     if identity.announced_host:
         requests.append([b"REPLCONF", b"ip-address", identity.announced_host.encode()])

@@ -152,6 +152,7 @@ _EFFECTS: Final[dict[str, Callable[[Server], None]]] = {
     "latency_monitor_threshold": _configure_stopwatch,
     "notify_keyspace_events": notifications.update_event_classes,
     **dict.fromkeys(_ENCODING_LIMITS, _apply_encoding_limits),
+    "server_secret": _apply_bus_secrets,
     "cluster_secret": _apply_bus_secrets,
     "cluster_secret_previous": _apply_bus_secrets,
     "cluster_secret_required": _apply_bus_secrets,

@@ -1,9 +1,9 @@
 """Decides what the peer of a bus link must prove. cluster/secret.py exchanges the proofs.
 
-    the node has       a peer must                                             except
+    the node has       a peer must                                                            except
     cluster-secret     prove it
-    only a password    prove masterauth, or a password of the user `default`   on loopback
-    neither            be on loopback, unless protected-mode is off
+    only a password    prove server-secret, masterauth, or a password of the user `default`   on loopback
+    neither            prove server-secret or be on loopback, unless protected-mode is off
 
 A running cluster gets its password node by node. So a member that has never proven anything is admitted by its ID,
 which a stranger does not know. Its first proof ends that for good. A required cluster-secret is demanded of every
@@ -37,7 +37,11 @@ def _terms_of(server: Server) -> _Terms:
     needs_login = server.users.needs_login()
     secrets = [to_bytes(each) for each in (config.cluster_secret, config.cluster_secret_previous) if each]
     needs_secret = bool(secrets) and config.cluster_secret_required
-    passwords = [to_bytes(config.masterauth)]
+    passwords = [to_bytes(config.server_secret)]
+    # A node with server-secret does not need its masterauth, which can therefore be a revoked password.
+    is_revoked = config.masteruser in ("", "default") and not default.accepts(to_bytes(config.masterauth))
+    if not (config.server_secret and is_revoked):
+        passwords.append(to_bytes(config.masterauth))
     if needs_login and default.is_enabled:
         # ACL SETUSER can outdate requirepass, and an ACL file has only hashes.
         plain = to_bytes(config.requirepass)

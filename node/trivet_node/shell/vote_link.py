@@ -7,7 +7,7 @@ the connection of a sentinel: it gets `REPLCONF RECORD report`, and pushes reque
 import contextlib
 from typing import Final
 
-from trivet_node.replication.handshake import auth_arguments
+from trivet_node.config.settings import logins_of
 from trivet_node.server.drivers import VoteLinkControl
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import driver
@@ -63,8 +63,8 @@ class VoteLink(VoteLinkControl):
             sock = await self._host.connect(host, port, self._tls.for_replication(), config.bind_source_addr)
         async with Stream(self._host, sock) as stream:
             connection = Connection(stream)
-            if credentials := auth_arguments(config.masteruser, config.masterauth):
-                await connection.send(encode_request(["AUTH", *credentials]))
+            with self._host.fail_after(_SILENCE_S):
+                await connection.log_in(logins_of(config))
             while True:
                 self._take(Request(self._server.synchronous.voting.decided()))
                 with self._host.fail_after(_SILENCE_S):

@@ -7,10 +7,11 @@ from typing import Any, Final
 import attrs
 
 from trivet_wire.addresses import Address, parse_address
-from trivet_wire.config_text import file_text, lines_of, option_lines, words_of
+from trivet_wire.config_text import config_line, file_text, lines_of, option_lines, to_bytes, words_of
 from trivet_wire.host.disk import Disk
 from trivet_wire.host.tls import TlsSettings
 from trivet_wire.memory_sizes import parse_memory
+from trivet_wire.server_secret import SERVER_SECRET
 
 _PORT_MAX: Final = 65535
 _NUMBER_MAX: Final = 2**62
@@ -31,6 +32,7 @@ class Config:
     primary_name: str = "mymaster"
     sentinel_user: str = ""
     sentinel_pass: str = ""
+    server_secret: str = ""
     hold_timeout: int = 30_000
     shutdown_timeout: int = 10
     maxclients: int = 10_000
@@ -47,6 +49,8 @@ class Config:
     pidfile: str = ""
     daemonize: bool = False
     supervised: str = "no"
+    # No setting: the configuration file, if there is one.
+    path: Path | None = None
 
 
 def _number(lowest: int, highest: int = _NUMBER_MAX) -> Callable[[str], int]:
@@ -88,7 +92,7 @@ def _addresses(words: list[str]) -> list[Address]:
 # The settings with one value.
 SETTINGS: Final[dict[str, Callable[[str], object]]] = {
     **dict.fromkeys(["port", "tls-port"], _number(0, _PORT_MAX)),
-    **dict.fromkeys(["primary-name", "sentinel-user", "sentinel-pass", "logfile", "pidfile"], str),
+    **dict.fromkeys(["primary-name", "sentinel-user", "sentinel-pass", SERVER_SECRET, "logfile", "pidfile"], str),
     **dict.fromkeys(["protected-mode", "tls-replication", "daemonize"], _yes_or_no),
     **dict.fromkeys(["hold-timeout", "maxclients"], _number(1)),
     **dict.fromkeys(["shutdown-timeout", "tcp-backlog", "tcp-keepalive"], _number(0, 2**31 - 1)),
@@ -146,6 +150,7 @@ def load(disk: Disk, arguments: Sequence[str]) -> Config:
             lines = lines_of(file_text(disk.read(path), path))
         except OSError as error:
             raise ConfigError(f"{path}: can't open config file: {error.strerror}") from error
+        config.path = disk.absolute(path) if disk.is_file(path) else None
         for number, line in enumerate(lines, start=1):
             _apply_line(disk, config, f"{path}, line {number}", line)
     for line in option_lines(arguments):
@@ -155,6 +160,13 @@ def load(disk: Disk, arguments: Sequence[str]) -> Config:
     if not config.bind or not (config.port or config.tls_port):
         raise ConfigError("the proxy listens nowhere. Set bind, and port or tls-port")
     return config
+
+
+def save_secret(disk: Disk, path: Path, secret: str) -> None:
+    """Replace the secret in a configuration file. Raises OSError."""
+    lines = lines_of(file_text(disk.read(path), path).rstrip())
+    kept = [line for line in lines if line.lower().split()[:1] != [SERVER_SECRET]]
+    disk.replace_file(path, [to_bytes(f"{line}\n") for line in (*kept, config_line(SERVER_SECRET, secret))])
 
 
 def _apply_line(disk: Disk, config: Config, place: str, line: str) -> None:

@@ -1,10 +1,13 @@
-"""Asks each sentinel for the primary: regularly, and at once when the sentinel announces a promotion."""
+"""Asks each sentinel for the primary: regularly, and at once when the sentinel announces a promotion.
+
+The proxy also gets the secret of the servers from them, so that it can still log in when the password has changed.
+"""
 
 import ssl
 from collections.abc import Callable
 from typing import Final
 
-from trivet_proxy.config.settings import Config, ConfigError
+from trivet_proxy.config.settings import Config, ConfigError, save_secret
 from trivet_proxy.machine.primary import OK, PrimaryChoice
 from trivet_wire.addresses import Address
 from trivet_wire.config_text import to_bytes, to_text
@@ -16,17 +19,20 @@ from trivet_wire.host.tasks import TooSlowError
 from trivet_wire.host.tls import HandshakeError, LinkContext
 from trivet_wire.reply_parsing import as_dict, info_fields
 from trivet_wire.reply_reader import ErrorReply, checked
+from trivet_wire.server_secret import SERVER_SECRET, login_requests
 
 _POLL_S: Final = 0.5
 _RETRY_S: Final = 0.2
 _TIMEOUT_S: Final = 2.0
+# How often a sentinel is asked for the secret: if it has one, and if it is Redis, older, or does not tell it.
+_SECRET_POLL_MS: Final = 5000
+_SECRET_REFUSED_MS: Final = 60_000
 _EVENTS: Final = ("+switch-master", "+promoted-slave")
 _FAILURES: Final = (OSError, TooSlowError, ErrorReply)
 # A sentinel's status in PROXY INFO, by the beginning of its error. Anyone may read that, so it has no text of a server.
 _REFUSALS: Final = {
     "NOAUTH": "login_refused",
     "WRONGPASS": "login_refused",
-    "ERR AUTH": "login_refused",
     "DENIED": "login_refused",
     "NOPERM": "no_permission",
     "ERR No such master": "unknown_name",
@@ -58,6 +64,9 @@ class SentinelWatcher:
         self._has_news = host.event()
         self._status = OK
         self._rival: str | None = None
+        # The secret that this sentinel has named last, and when to ask again.
+        self._secret = ""
+        self._secret_due_ms = 0
 
     async def run(self) -> None:
         while True:
@@ -88,6 +97,7 @@ class SentinelWatcher:
                     self._has_news = self._host.event()
                     with self._host.fail_after(_TIMEOUT_S):
                         await self._ask(questions)
+                        await self._learn_secret(questions)
                     with self._host.cancel_scope(_POLL_S):
                         await self._has_news.wait()
 
@@ -99,11 +109,40 @@ class SentinelWatcher:
     async def _log_in(self, stream: Stream) -> Connection:
         connection = Connection(stream)
         config = self._config
-        if config.sentinel_pass:
-            words = [to_bytes(word) for word in (config.sentinel_user, config.sentinel_pass) if word]
-            with self._host.fail_after(_TIMEOUT_S):
-                checked(await connection.call("AUTH", *words))
+        logins = login_requests(config.server_secret, config.sentinel_user, config.sentinel_pass)
+        with self._host.fail_after(_TIMEOUT_S):
+            refusal = await connection.log_in(logins)
+        # While servers get their first password one by one, this sentinel may not need one yet.
+        if refusal is not None and not str(refusal).startswith("ERR AUTH"):
+            raise refusal
         return connection
+
+    async def _learn_secret(self, connection: Connection) -> None:
+        """Take the secret of the sentinel when that has a new one. A user with few rights is not given it."""
+        config, now_ms = self._config, self._host.monotonic_ms()
+        if now_ms < self._secret_due_ms or config.sentinel_user not in ("", "default"):
+            return
+        reply = await connection.call("SENTINEL", "CONFIG", "GET", SERVER_SECRET)
+        match reply:
+            case [_, bytes(found)]:
+                secret = to_text(found)
+            case _:
+                self._secret_due_ms = now_ms + _SECRET_REFUSED_MS
+                return
+        self._secret_due_ms = now_ms + (_SECRET_POLL_MS if secret else 0)
+        is_new, self._secret = secret not in ("", self._secret, config.server_secret), secret
+        if is_new:
+            config.server_secret = secret
+            self._host.log("notice", f"Took {SERVER_SECRET} from sentinel {self._address}")
+            self._save_secret()
+
+    def _save_secret(self) -> None:
+        try:
+            if self._config.path is not None:
+                save_secret(self._host.disk, self._config.path, self._config.server_secret)
+        except OSError as error:
+            advice = "After a restart, this proxy needs a valid sentinel-pass"
+            self._host.log("warning", f"Cannot save {SERVER_SECRET} in {self._config.path}: {error.strerror}. {advice}")
 
     async def _refuse_name_of_cluster(self, connection: Connection) -> None:
         """Only INFO tells the names of whole clusters. If the user may not send it, the name stays unknown."""

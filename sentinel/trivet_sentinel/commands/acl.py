@@ -13,15 +13,19 @@ from trivet_wire import errors
 from trivet_wire.acl import file, replies
 from trivet_wire.acl.log import LogEntry
 from trivet_wire.acl.selector import AccessRequest, ChannelAccess
-from trivet_wire.acl.users import User
+from trivet_wire.acl.users import User, Users
 from trivet_wire.commands import acl as shared
 from trivet_wire.errors import CommandError
+from trivet_wire.server_secret import accepts_secret
 from trivet_wire.units import US_PER_MS
 
 
 def log_in(server: Server, client: Client, command: bytes, name: bytes, password: bytes) -> None:
     """Make the client a user's. Raises CommandError."""
     user = server.users.log_in(name, password)
+    if accepts_secret(server.sentinel.options.server_secret, name, password):
+        # This user has all rights, and no command can reach it.
+        user = Users(server.users.catalog).default
     if user is None:
         _log(server, client, "auth", command, name)
         raise CommandError(errors.WRONG_PASSWORD)

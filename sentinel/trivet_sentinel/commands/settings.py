@@ -16,11 +16,13 @@ from trivet_sentinel.config.options import (
 )
 from trivet_sentinel.config.process_options import log_level
 from trivet_sentinel.config.state_file import settings_named
-from trivet_sentinel.machine import groups
+from trivet_sentinel.machine import groups, links
 from trivet_sentinel.machine.state import Options
+from trivet_wire.commands.connection import may_read_secret
 from trivet_wire.config_text import to_bytes
 from trivet_wire.errors import CommandError
 from trivet_wire.glob import glob_match
+from trivet_wire.server_secret import SERVER_SECRET
 
 
 def _set(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -86,6 +88,7 @@ _GLOBAL_OPTIONS: Final[dict[str, Callable[[str], object]]] = {
     "sentinel-user": str,
     "sentinel-pass": str,
     "loglevel": log_level,
+    SERVER_SECRET: str,
 }
 
 
@@ -106,6 +109,9 @@ def _config_get(options: Options, client: Client, patterns: list[bytes]) -> None
     names = dict.fromkeys(
         name for pattern in patterns for name in _GLOBAL_OPTIONS if glob_match(pattern.lower(), name.encode())
     )
+    # As on a node, no pattern finds the secret.
+    if SERVER_SECRET.encode() not in map(bytes.lower, patterns) or not may_read_secret(client.user):
+        names.pop(SERVER_SECRET, None)
     client.reply.map(len(names))
     for name in names:
         value = getattr(options, name.replace("-", "_"))
@@ -121,6 +127,10 @@ def _config_set(server: Server, client: Client, words: list[str]) -> None:
     server.set_log_level(options.loglevel)
     if values.keys() != {"loglevel"}:
         groups.reconnect_peers(server.sentinel)
+    if SERVER_SECRET in values:
+        for link in server.sentinel.links.values():
+            if not link.subscribes:
+                links.offer_secret(server.sentinel, link)
     server.save_before_reply(client)
 
 

@@ -219,6 +219,10 @@ def _set_password(config: Config, values: list[str]) -> None:
     config.options.requirepass = _single(values)
 
 
+def _set_server_secret(config: Config, values: list[str]) -> None:
+    config.options.server_secret = _single(values)
+
+
 _OPTIONS: Final[dict[str, Callable[[Config, list[str]], None]]] = {
     "port": _set_port,
     "external-port": _set_external_port,
@@ -228,6 +232,7 @@ _OPTIONS: Final[dict[str, Callable[[Config, list[str]], None]]] = {
     "dir": _set_directory,
     "loglevel": _set_loglevel,
     "requirepass": _set_password,
+    "server-secret": _set_server_secret,
 }
 
 

@@ -42,6 +42,8 @@ from trivet_wire.newer_options import OLDER_NAMES
 from trivet_wire.record.messages import encode_votes, parse_vote
 
 _NOT_REPLACEABLE: Final = (errno.EBUSY, errno.EXDEV, errno.EACCES, errno.EPERM)
+# The options of SENTINEL CONFIG whose lines are those of a node, with their fields in Options.
+_OWN_LINES: Final = {"loglevel": "loglevel", "server-secret": "server_secret"}
 
 
 def restore(config: Config, sentinel: Sentinel) -> None:
@@ -237,7 +239,7 @@ _STATE: Final[dict[str, tuple[int, int, Restorer]]] = {
 def render(
     lines: list[str], sentinel: Sentinel, user_lines: Sequence[str] = (), included: Sequence[list[str]] = ()
 ) -> str:
-    """Return the file's new text: its `lines`, with the current directives `sentinel`, `user` and `loglevel`.
+    """Return the file's new text: its `lines`, with the current directives `sentinel`, `user`, and those of _OWN_LINES.
 
     An option that an `included` directive sets to another value gets a line even for its default, or the included
     value would return. Global options apply in the order of their lines, so such a line goes to the end.
@@ -248,15 +250,16 @@ def render(
     defaults = [words for words in defaults if words and words[1:] != overridden[_key(words)]]
     fresh = {_key(words): config_line("sentinel", *words) for words in defaults + state}
     fresh.update({("user", line.split(" ")[1]): line for line in user_lines})
-    level = config_line("loglevel", sentinel.options.loglevel)
-    if sentinel.options.loglevel != Options().loglevel:
-        fresh["loglevel",] = level
+    own = {name: config_line(name, getattr(sentinel.options, field)) for name, field in _OWN_LINES.items()}
+    for name, field in _OWN_LINES.items():
+        if getattr(sentinel.options, field) != getattr(Options(), field):
+            fresh[name,] = own[name]
     rendered = []
     for line in lines:
         words = words_of(line) or []
         kind = words[0].lower() if len(words) > 1 and not line.lstrip().startswith("#") else ""
-        if kind == "loglevel":
-            rendered.append(fresh.pop((kind,), level))
+        if kind in own:
+            rendered.append(fresh.pop((kind,), own[kind]))
         elif kind not in ("sentinel", "user"):
             rendered.append(line)
         elif words[1].lower() in GLOBAL_DIRECTIVES and _key(words[1:]) in overridden:

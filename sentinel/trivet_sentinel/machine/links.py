@@ -24,6 +24,7 @@ from trivet_sentinel.machine.events import CloseLink, OpenLink, PortProbed, Prob
 from trivet_sentinel.machine.state import Credentials, Group, Instance, Link, Node, OnReply, Port, Sentinel, Settings
 from trivet_wire.addresses import Address, is_loopback
 from trivet_wire.pushes import BUSY_PONG_PREFIX, HELLO_CHANNEL
+from trivet_wire.server_secret import INTERNAL_USER
 
 PING_PERIOD_MIN_MS: Final = 100
 RETRY_MS: Final = 100
@@ -173,6 +174,9 @@ def _pong(sentinel: Sentinel, link: Link, reply: Reply) -> None:
         _kill_busy_script(sentinel, link)
     elif text.startswith(b"MISCONF"):
         link.last_disk_error_ms = sentinel.now_ms
+    elif text.startswith((b"NOAUTH", b"NOPERM")):
+        # The server may have got the secret since the link has opened.
+        offer_secret(sentinel, link)
 
 
 def _kill_busy_script(sentinel: Sentinel, link: Link) -> None:
@@ -274,9 +278,7 @@ def opened(sentinel: Sentinel, link_id: int, local_host: str, peer_host: str) ->
     if not is_loopback(local_host) and sentinel.outward_ip not in in_use:
         sentinel.outward_ip = local_host
     link.ping_sent_ms = None
-    if link.credentials.password:
-        user = (link.credentials.user,) if link.credentials.user else ()
-        send(sentinel, link, ("AUTH", *user, link.credentials.password))
+    _log_in(sentinel, link)
     kind = "pubsub" if link.subscribes else "cmd"
     send(sentinel, link, ("CLIENT", "SETNAME", f"sentinel-{sentinel.my_id[:8]}-{kind}"))
     if link.subscribes:
@@ -288,6 +290,28 @@ def opened(sentinel: Sentinel, link_id: int, local_host: str, peer_host: str) ->
     for cluster in sentinel.clusters.values():
         if cluster.link is link:
             sentinel.wake_at(sentinel.now_ms)
+
+
+def _log_in(sentinel: Sentinel, link: Link) -> None:
+    """Log in without waiting for replies. A refused AUTH leaves the earlier one in effect, so the secret comes last."""
+    if link.credentials.password and (link.refuses_secret or not sentinel.options.server_secret):
+        user = (link.credentials.user,) if link.credentials.user else ()
+        send(sentinel, link, ("AUTH", *user, link.credentials.password))
+    offer_secret(sentinel, link)
+
+
+def offer_secret(sentinel: Sentinel, link: Link) -> None:
+    """Log in with the secret, if this sentinel has one. A link that has subscribed cannot do that."""
+    if sentinel.options.server_secret:
+        request = ("AUTH", INTERNAL_USER, sentinel.options.server_secret)
+        send(sentinel, link, request, lambda reply: _handle_secret_reply(sentinel, link, reply))
+
+
+def _handle_secret_reply(sentinel: Sentinel, link: Link, reply: Reply) -> None:
+    was_refused, link.refuses_secret = link.refuses_secret, isinstance(reply, Exception)
+    if link.refuses_secret and not was_refused and link.credentials.password:
+        # The requests behind it lack a login, so their replies must not count.
+        reconnect(sentinel, link)
 
 
 def _ask_info_now(sentinel: Sentinel, link: Link) -> None:

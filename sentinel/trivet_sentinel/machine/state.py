@@ -81,6 +81,8 @@ class Link:
     is_open: bool = False
     is_opening: bool = False
     is_subscribed: bool = False
+    # Whether the server has refused the secret at the latest attempt.
+    refuses_secret: bool = False
     retry_at_ms: int = -NEVER_DUE_MS
     # When the latest attempt to connect began, and how long the latest successful one took.
     attempted_ms: int = 0
@@ -521,6 +523,7 @@ class Options:
     sentinel_user: str = ""
     sentinel_pass: str = ""
     requirepass: str = ""
+    server_secret: str = attrs.field(default="", repr=False)
     loglevel: str = "notice"
     port: int = 26379
     # Clients of this port get the external endpoints of nodes; 0: there is no such port.

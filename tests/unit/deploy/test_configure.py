@@ -30,7 +30,8 @@ def test_a_cluster_gets_private_files_with_the_password_and_further_settings(tmp
     assert run(tmp_path, "--host b a b c --set maxmemory=1gb --set cluster-node-timeout=9000").exit_code == 0
     node = node_in(tmp_path / "node-7002")
     assert (node.port, node.maxmemory, node.cluster_node_timeout) == (7002, 2**30, 9000)
-    assert node.requirepass == node.masterauth == node.cluster_secret == PASSWORD
+    assert node.requirepass == node.masterauth == PASSWORD
+    assert not node.cluster_secret
     assert [path.stat().st_mode & 0o077 for path in tmp_path.rglob("*")] == [0] * 6
 
 

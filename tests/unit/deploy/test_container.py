@@ -34,7 +34,7 @@ def volume(request, tmp_path):
 
 
 def change_by_hand(node, sentinel, new, steps):
-    """Take the first steps of docs/security.md."""
+    """Take the first steps of a change as in Redis, where servers log in at each other with the password."""
     node.run("ACL", "SETUSER", "default", f">{new}")
     sentinel.users.default.apply(f">{new}".encode(), None)
     if steps > 1:
@@ -54,13 +54,51 @@ def test_after_any_changes_of_the_password_the_servers_can_log_in_at_each_other(
         password = rng.choice(["", *PASSWORDS, before or ""])
         node, sentinel = Node(volume, TRIVET_PASSWORD=password), Sentinel(volume, TRIVET_PASSWORD=password)
         to_peers = sentinel.state.options.sentinel_pass or sentinel.state.options.requirepass
-        assert (node.config.masterauth, sentinel.group.auth_pass, to_peers) == (password,) * 3
         for server in (node, sentinel):
-            assert accepted(server) == {password} if password != before else password in accepted(server)
+            assert {node.config.masterauth, sentinel.group.auth_pass, to_peers} <= accepted(server)
+            assert accepted(server) == {password} or password == before
         node.rewrite()
         if password and rng.random() < 0.6:
             change_by_hand(node, sentinel, rng.choice(PASSWORDS), rng.randint(1, 3))
         before = password
+
+
+@pytest.mark.parametrize("steps", [0, 3])
+def test_an_unchanged_variable_brings_no_old_password_back_and_a_changed_one_counts(volume, steps):
+    node, sentinel = Node(volume, TRIVET_PASSWORD="old"), Sentinel(volume, TRIVET_PASSWORD="old")
+    if steps:
+        change_by_hand(node, sentinel, "--dashes", steps)
+    else:
+        node.run("ACL", "SETUSER", "default", "resetpass", ">--dashes")
+        sentinel.users.set_password(b"--dashes")
+        sentinel.save()
+    for password, valid in (("old", "--dashes"), ("old", "--dashes"), ("$x#é", "$x#é"), ("old", "old")):
+        assert [accepted(each(volume, TRIVET_PASSWORD=password)) for each in (Node, Sentinel)] == [{valid}] * 2
+
+
+def test_an_unchanged_variable_brings_no_old_password_back_beside_included_users(volume, tmp_path):
+    (tmp_path / "own").write_text("user app on >word\n")
+    node = Node(volume, "--include", str(tmp_path / "own"), TRIVET_PASSWORD="old")
+    node.run("CONFIG", "SET", "requirepass", "--dashes")
+    node.rewrite()
+    for _ in range(2):
+        assert accepted(Node(volume, "--include", str(tmp_path / "own"), TRIVET_PASSWORD="old")) == {"--dashes"}
+
+
+def test_the_secret_of_the_servers_outlasts_all_variables(volume):
+    node, sentinel = Node(volume, TRIVET_PASSWORD="old"), Sentinel(volume, TRIVET_PASSWORD="old")
+    node.config.server_secret = sentinel.state.options.server_secret = "sesame"
+    node.rewrite()
+    sentinel.save()
+    assert Node(volume).config.server_secret == Sentinel(volume).state.options.server_secret == "sesame"
+
+
+def test_a_saved_bus_secret_that_is_the_password_goes(volume):
+    for secret, kept in (("old", ""), ("own", "own")):
+        node = Node(volume, TRIVET_PASSWORD="old")
+        node.config.cluster_secret = secret
+        node.rewrite()
+        assert Node(volume, TRIVET_PASSWORD="old").config.cluster_secret == kept
 
 
 def test_a_restart_keeps_the_second_password_until_the_variable_changes(volume):
@@ -188,7 +226,7 @@ def test_only_the_first_start_makes_a_replica(tmp_path):
 
 
 @pytest.mark.parametrize("file", ["{templates}/node.conf", "{directory}/node.conf"])
-def test_a_password_is_the_secret_only_for_a_node_that_has_always_had_one(tmp_path, file):
+def test_only_its_own_variables_give_the_bus_a_secret(tmp_path, file):
     def start(name, **variables):
         volume = Volume(tmp_path / name)
         volume.directory.mkdir(exist_ok=True)
@@ -201,9 +239,9 @@ def test_a_password_is_the_secret_only_for_a_node_that_has_always_had_one(tmp_pa
     assert start("a", TRIVET_PASSWORD="p") == ("", True, "")
     assert start("a", TRIVET_PASSWORD="p", TRIVET_CLUSTER_SECRET="s") == ("s", True, "")
     assert start("a", TRIVET_PASSWORD="p", TRIVET_CLUSTER_SECRET_PREVIOUS="o") == ("p", True, "o")
-    assert start("a", TRIVET_PASSWORD="p", TRIVET_CLUSTER_SECRET_REQUIRED="yes") == ("p", True, "")
-    assert start("a", TRIVET_PASSWORD="p", TRIVET_CLUSTER_SECRET_REQUIRED="no") == ("p", False, "")
-    assert start("b", TRIVET_PASSWORD="p") == start("b", TRIVET_PASSWORD="p") == ("p", True, "")
+    assert start("a", TRIVET_PASSWORD="p", TRIVET_CLUSTER_SECRET_REQUIRED="yes") == ("", True, "")
+    assert start("a", TRIVET_PASSWORD="p", TRIVET_CLUSTER_SECRET_REQUIRED="no") == ("", False, "")
+    assert start("b", TRIVET_PASSWORD="p") == start("b", TRIVET_PASSWORD="p") == ("", True, "")
     secrets = {"TRIVET_CLUSTER_SECRET": "s", "TRIVET_CLUSTER_SECRET_PREVIOUS": "p"}
     assert start("b", TRIVET_PASSWORD="p", **secrets) == ("s", True, "p")
     assert start("b", TRIVET_PASSWORD="p", TRIVET_SETTINGS="--cluster-secret own")[0] == "own"

@@ -1,14 +1,19 @@
 """The image's defaults: who gets in, and what a node keeps."""
 
+import json
 import sys
 
+import click
 import pytest
 
 from tests.support.contained_servers import Node, Sentinel
 from tests.support.entry_point import Volume
+from trivet_deploy.cli import connecting
 from trivet_deploy.cli import container as entry_point
 from trivet_node.config.loading import load_config
 from trivet_node.system.config_files import read_config_files
+
+NO_OPTIONS = dict.fromkeys(("user", "password", "tls", "cacert", "cert", "key"))
 
 
 @pytest.fixture
@@ -41,9 +46,50 @@ def test_the_one_container_takes_the_password_of_other_images(tmp_path, monkeypa
     assert words[words.index("--password") + 1] == "word"
 
 
-def test_a_password_in_a_file_that_nobody_reads_is_refused(tmp_path, monkeypatch, capsys):
-    assert executed(tmp_path, monkeypatch, "up", REDIS_PASSWORD_FILE="/run/secrets/redis") == 2
-    assert "set TRIVET_PASSWORD" in capsys.readouterr().err
+@pytest.mark.parametrize("variable", ["TRIVET_PASSWORD_FILE", "REDIS_PASSWORD_FILE", "VALKEY_PASSWORD_FILE"])
+@pytest.mark.parametrize("text", ["two wörds ", "two wörds \n", "two wörds \r\n", "\ufefftwo wörds \r\n\r\n"])
+def test_servers_and_tools_read_the_password_from_a_file(tmp_path, monkeypatch, variable, text):
+    (tmp_path / "secret").write_bytes(text.encode())
+    variables = {variable: str(tmp_path / "secret")}
+    words = executed(tmp_path, monkeypatch, "up", **variables)
+    assert words[words.index("--password") + 1] == "two wörds "
+    monkeypatch.setattr(connecting, "PASSWORD_VARIABLES", ("REDISCLI_AUTH", variable.removesuffix("_FILE")))
+    with Volume(tmp_path).mounted(**variables):
+        assert connecting.client_options(**NO_OPTIONS).password == "two wörds "
+
+
+@pytest.mark.parametrize(
+    ("content", "reason"),
+    [
+        (None, "cannot read"),
+        (b"\r\n", "is empty"),
+        (b"sesame\nmore\n", "one line"),
+        ("sesame".encode("utf-16"), "UTF-8"),
+    ],
+)
+def test_an_unusable_file_of_the_password_is_refused(tmp_path, monkeypatch, capsys, content, reason):
+    if content is not None:
+        (tmp_path / "secret").write_bytes(content)
+    variables = {"TRIVET_PASSWORD_FILE": str(tmp_path / "secret")}
+    assert executed(tmp_path, monkeypatch, "up", **variables) == 2
+    message = capsys.readouterr().err
+    assert ("TRIVET_PASSWORD_FILE" in message, reason in message, "sesame" in message) == (True, True, False)
+    with Volume(tmp_path).mounted(**variables), pytest.raises(click.UsageError, match=reason):
+        connecting.client_options(**NO_OPTIONS)
+
+
+def test_the_one_container_keeps_a_replaced_password_until_its_variable_changes(tmp_path, monkeypatch):
+    def start(variable, stored):
+        if stored is not None:
+            (tmp_path / "cluster").mkdir(exist_ok=True)
+            (tmp_path / "cluster/cluster.json").write_text(json.dumps({"plan": {"options": {"password": stored}}}))
+        words = executed(tmp_path, monkeypatch, "up", TRIVET_PASSWORD=variable)
+        return words[words.index("--password") + 1] if "--password" in words else stored
+
+    assert start("old", None) == "old"
+    assert start("old", "new") == start("old", "new") == "new"
+    # The first of these starts has failed.
+    assert start("third", "new") == start("third", "new") == "third"
 
 
 def test_ports_that_are_published_for_other_machines_need_a_password_or_a_choice(tmp_path, monkeypatch, capsys):

@@ -4,7 +4,8 @@ from collections.abc import Sequence
 from typing import final
 
 from trivet_wire import errors
-from trivet_wire.acl.users import DEFAULT, Users
+from trivet_wire.acl.selector import AccessRequest
+from trivet_wire.acl.users import DEFAULT, User, Users
 from trivet_wire.commands.arguments import integer, option, printable
 from trivet_wire.commands.interfaces import AnyClient
 from trivet_wire.errors import CommandError
@@ -28,6 +29,11 @@ def parse_auth(users: Users, arguments: list[bytes]) -> tuple[bytes, bytes]:
     if len(arguments) == 2 and users.default.needs_no_password:
         raise CommandError(errors.NO_PASSWORD)
     return DEFAULT if len(arguments) == 2 else arguments[1], arguments[-1]
+
+
+def may_read_secret(user: User | None) -> bool:
+    """`server-secret` gives all rights, so only a user who could give itself all rights may read it."""
+    return user is None or user.check(AccessRequest("acl|setuser", [b"ACL", b"SETUSER"])) is None
 
 
 def parse_hello(client: AnyClient, arguments: list[bytes]) -> Hello:

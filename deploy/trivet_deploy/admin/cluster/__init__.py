@@ -10,6 +10,8 @@ display       shows plans and progress
 rebalancing   carries out a plan, and makes a new one if a move fails
 membership    joins nodes to the cluster, and removes them
 preparation   checks a new node, and gives it settings, users and functions
+server_secret  gives all nodes and sentinels the secret with which they log in at each other
+passwords     `trivet password`, which alone does without a Runtime
 functions     copies libraries of functions
 succession    lets a replica take the place of a node that leaves
 handover      the steps of a planned failover, also for the test kit and drills

@@ -1,6 +1,7 @@
 """Compares a new node with a member, and gives it what it lacks before it joins.
 
     databases, TLS, requirepass     must fit already
+    server-secret                   is copied, and the nodes then need no other login
     masterauth, the bus secret      are copied if the node has none; others that do not work are refused
     shared settings                 are copied if the node has the default; other values stay, with a warning
     users, functions                are copied
@@ -15,14 +16,16 @@ from typing import Final
 
 from attrs import field, frozen
 
-from trivet_deploy.admin.cluster import functions
+from trivet_deploy.admin.cluster import functions, server_secret
 from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
 from trivet_deploy.model.info import MODE_SETTING, is_mode_named
 from trivet_node.config.settings import SETTINGS
 from trivet_wire.acl.replies import CHANGE_IN_EFFECT
 from trivet_wire.addresses import Address
+from trivet_wire.config_text import to_text
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import as_dict, info_fields
+from trivet_wire.server_secret import SERVER_SECRET, login_requests
 from trivet_wire.version import release_refusal
 
 _LOGIN_TIMEOUT_S: Final = 2.0
@@ -86,10 +89,11 @@ async def find_needs(cluster: ClusterConnections, view: ClusterView, address: Ad
     _check_settings(member, new)
     _check_bus_secret(member, new)
     users = _missing_users(cluster, member, new)
-    if member.get("masteruser") not in users:
-        await _check_login(cluster, member, address)
-    if new.get("masterauth"):
-        await _check_login(cluster, new, member.address)
+    if not _can_share_secret(member, new):
+        if member.get("masteruser") not in users:
+            await _check_login(cluster, member, address)
+        if new.get("masterauth"):
+            await _check_login(cluster, new, member.address)
     if primary_id:
         await _check_memory(cluster, member, new)
     # A replica gets the functions with the data.
@@ -140,6 +144,8 @@ async def _save(cluster: ClusterConnections, needs: Needs) -> None:
 async def _ask(cluster: ClusterConnections, address: Address) -> _Node:
     server = cluster.connection(address)
     settings = {name.decode(): value for name, value in as_dict(await server.call("CONFIG", "GET", "*")).items()}
+    if (secret := await server_secret.ask_secret(server)) is not None:
+        settings[SERVER_SECRET] = secret
     if refusal := release_refusal(info_fields(await server.call("INFO", "server"))):
         raise ClusterProblem(f"{address} {refusal}")
     if not is_mode_named(info_fields(await server.call("INFO", "replication"))):
@@ -160,7 +166,7 @@ def _default(name: str) -> bytes:
 
 
 def _shown(name: str, value: bytes) -> str:
-    return f"`{name}`" if name in _SECRETS else f"`{name} {value.decode() or repr('')}`"
+    return f"`{name}`" if name in (*_SECRETS, SERVER_SECRET) else f"`{name} {value.decode() or repr('')}`"
 
 
 def _check_settings(member: _Node, new: _Node) -> None:
@@ -200,15 +206,22 @@ async def _check_login(cluster: ClusterConnections, node: _Node, target: Address
 
     Nodes send AUTH with only a password, which a node without one refuses. The login of trivet_client would succeed.
     """
-    user, password = node.get("masteruser"), node.get("masterauth")
-    login = [b"AUTH", *([user] if user else []), password] if password else [b"PING"]
-    reply = await cluster.runtime.call_without_login(target, cluster.options, login, _LOGIN_TIMEOUT_S)
-    if isinstance(reply, ErrorReply):
-        raise ClusterProblem(f"{node.address} cannot log in at {target}: {str(reply).rstrip('.')}. {_SAME_PASSWORD}")
+    logins = login_requests(*(to_text(node.get(name)) for name in (SERVER_SECRET, "masteruser", "masterauth")))
+    for login in logins if node.get("masterauth") else [*logins, [b"PING"]]:
+        reply = await cluster.runtime.call_without_login(target, cluster.options, login, _LOGIN_TIMEOUT_S)
+        if not isinstance(reply, ErrorReply):
+            return
+    raise ClusterProblem(f"{node.address} cannot log in at {target}: {str(reply).rstrip('.')}. {_SAME_PASSWORD}")
+
+
+def _can_share_secret(member: _Node, new: _Node) -> bool:
+    return bool(member.get(SERVER_SECRET)) and SERVER_SECRET in new.settings
 
 
 def _missing_settings(cluster: ClusterConnections, member: _Node, new: _Node) -> dict[str, bytes]:
     missing: dict[str, bytes] = {}
+    if _can_share_secret(member, new) and new.get(SERVER_SECRET) != member.get(SERVER_SECRET):
+        missing[SERVER_SECRET] = member.get(SERVER_SECRET)
     # A node's own password does not fit the member's masteruser.
     for name in (*(_BUS_SECRETS if new.get("masterauth") else _SECRETS), *_SHARED):
         if name not in member.settings or name not in new.settings or new.get(name) == member.get(name):

@@ -7,7 +7,7 @@ from typing import Final, NoReturn
 import attrs
 
 from trivet_client import ConnectionRejected
-from trivet_deploy.admin.cluster import membership, placement, preparation, replication_mode, succession
+from trivet_deploy.admin.cluster import membership, placement, preparation, replication_mode, server_secret, succession
 from trivet_deploy.admin.cluster.formation import (
     Member,
     NotReady,
@@ -17,8 +17,15 @@ from trivet_deploy.admin.cluster.formation import (
     wait_until_answering,
     wait_until_ready,
 )
+from trivet_deploy.admin.cluster.sentinels import FindSentinels
 from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
-from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
+from trivet_deploy.admin.queries.connection import (
+    SERVER_ERRORS,
+    UNREACHABLE,
+    ServerConnection,
+    describe,
+    server_connections,
+)
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_info, ask_node, ask_places
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
 from trivet_deploy.model.info import ASYNC, SENTINELS_MIN, SYNC, is_active, is_mode_named, promise, sync_problem
@@ -35,6 +42,7 @@ _ROUND_INTERVAL_S: Final = 3.0
 _ROUND_TIMEOUT_S: Final = 5.0
 # In a rolling restart, the next node stops sooner than this.
 _UPTIME_MIN_S: Final = 30
+_SECRET_RETRY_S: Final = 1.0
 
 
 @attrs.frozen
@@ -42,6 +50,7 @@ class Upkeep:
     """`discover` is a name for the IP addresses of all nodes, also of those that were added to `layout` later.
 
     Nodes that name no replication mode get `sync`, if they can have it. Without `is_sync`, all get `async`.
+    With `find_sentinels`, all servers get one `server-secret`, also sentinels that the layout does not name.
     """
 
     layout: Roster
@@ -49,6 +58,9 @@ class Upkeep:
     spreads: bool
     notify: Callable[[str], None]
     is_sync: bool = True
+    find_sentinels: FindSentinels | None = None
+    _found_sentinels: list[Address] = attrs.field(factory=list, init=False)
+    _warnings: set[str] = attrs.field(factory=set, init=False)
     # The run IDs of the nodes that _prepare_new_nodes() has finished with. Later changes are the operator's.
     _prepared: set[str] = attrs.field(factory=set, init=False)
 
@@ -77,28 +89,73 @@ class Upkeep:
         cluster.meter = self.layout.progress.meter
         try:
             with unwrap_group(NotReady, *_ERRORS):
-                if not self.layout.is_cluster:
-                    return await self._keep_replicas(cluster, timeout_s)
-                remarks: list[str] = []
-                others = await self._other_nodes(timeout_s, remarks.append)
-                await form(attrs.evolve(self.layout, others=tuple(others.values())), timeout_s, self.notify)
-                known = {node.id for node in await ask_cluster_nodes(cluster.connection(cluster.entry))}
-                added = [member for node_id, member in others.items() if node_id in known]
-                whole = attrs.evolve(self.layout, members=(*self.layout.members, *added))
-                nodes = [member.address for member in whole.members]
-                if not self.is_sync:
-                    await _end_sync(cluster, nodes, timeout_s)
-                await wait_until_ready(whole, timeout_s)
-                losses = await self._begin_sync(cluster, nodes, timeout_s)
-                await wait_for_voters(self.layout, timeout_s)
-                if self.spreads and (obstacle := await spread(cluster, uptime_min_s)):
-                    remarks.append(f"its roles stay as they are, because {obstacle}")
-                summary = _summary(await ask_cluster_nodes(cluster.connection(cluster.entry)))
-                return "\n".join(filter(None, (losses, "; ".join([summary, *remarks]))))
+                async with self.layout.runtime.open_nursery() as nursery:
+                    # Servers with different passwords get ready only with the secret, and some may start late.
+                    if not await self._share_secret(self.layout.members, replaces=False):
+                        nursery.start_soon(self._offer_secret)
+                    if self.layout.is_cluster:
+                        result, members = await self._keep_cluster(cluster, timeout_s, uptime_min_s)
+                    else:
+                        result, members = await self._keep_replicas(cluster, timeout_s), self.layout.members
+                    nursery.cancel_scope.cancel()
+                await self._settle_secret(members)
+                return result
         except _ERRORS as error:
             raise NotReady(f"the cluster is not whole: {describe(error)}") from error
         finally:
             await cluster.close()
+
+    async def _keep_cluster(
+        self, cluster: ClusterConnections, timeout_s: float, uptime_min_s: int
+    ) -> tuple[str, tuple[Member, ...]]:
+        """Return a sentence about the cluster, and its nodes with those that were added later."""
+        remarks: list[str] = []
+        others = await self._other_nodes(timeout_s, remarks.append)
+        await form(attrs.evolve(self.layout, others=tuple(others.values())), timeout_s, self.notify)
+        known = {node.id for node in await ask_cluster_nodes(cluster.connection(cluster.entry))}
+        added = [member for node_id, member in others.items() if node_id in known]
+        whole = attrs.evolve(self.layout, members=(*self.layout.members, *added))
+        nodes = [member.address for member in whole.members]
+        if not self.is_sync:
+            await _end_sync(cluster, nodes, timeout_s)
+        await wait_until_ready(whole, timeout_s)
+        losses = await self._begin_sync(cluster, nodes, timeout_s)
+        await wait_for_voters(self.layout, timeout_s)
+        if self.spreads and (obstacle := await spread(cluster, uptime_min_s)):
+            remarks.append(f"its roles stay as they are, because {obstacle}")
+        summary = _summary(await ask_cluster_nodes(cluster.connection(cluster.entry)))
+        return "\n".join(filter(None, (losses, "; ".join([summary, *remarks])))), whole.members
+
+    async def _offer_secret(self) -> None:
+        await self.layout.runtime.sleep(_SECRET_RETRY_S)
+        while not await self._share_secret(self.layout.members, replaces=False):
+            await self.layout.runtime.sleep(_SECRET_RETRY_S)
+
+    async def _settle_secret(self, members: Sequence[Member]) -> None:
+        """Only a ready deployment has shown that all these servers belong to it, so only now another secret goes."""
+        is_whole = await self._share_secret(members, replaces=True)
+        if self.find_sentinels is None or self.layout.sentinels:
+            return
+        if not is_whole or len(self._found_sentinels) < SENTINELS_MIN:
+            with suppress(*SERVER_ERRORS):
+                self._found_sentinels[:], _ = await self.find_sentinels(members[0].address, self.layout.options)
+            if self._found_sentinels:
+                await self._share_secret(members, replaces=True)
+
+    async def _share_secret(self, members: Sequence[Member], *, replaces: bool) -> bool:
+        """Return whether all servers have answered."""
+        if self.find_sentinels is None:
+            return True
+        named = [(each.name, each.address) for each in members]
+        named += self.layout.sentinels or [(str(each), each) for each in self._found_sentinels]
+        async with server_connections(named, self.layout.options, self.layout.runtime) as servers:
+            nodes, sentinels = servers[: len(members)], servers[len(members) :]
+            return len(await server_secret.share(nodes, sentinels, self._warn_once, replaces=replaces)) == len(servers)
+
+    def _warn_once(self, text: str) -> None:
+        if text not in self._warnings:
+            self._warnings.add(text)
+            self.notify(f"warning: {text}")
 
     async def _begin_sync(self, cluster: ClusterConnections, nodes: Sequence[Address], timeout_s: float) -> str:
         """Give a ready cluster the default mode. If it stays asynchronous, return a line that says so, and why."""

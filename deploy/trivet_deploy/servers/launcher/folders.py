@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import secrets
 from collections.abc import Callable
 from pathlib import Path
 
@@ -19,6 +18,7 @@ from trivet_deploy.servers.launcher.plan import (
 )
 from trivet_wire.config_text import config_line, config_lines, file_text, lines_of, to_bytes, words_of
 from trivet_wire.process.files import replace_file, temporary_path
+from trivet_wire.server_secret import SERVER_SECRET, new_secret
 
 _SECRET = "cluster-secret"
 _SAVES_USERS = ("aclfile-auto-save", "yes")
@@ -45,8 +45,17 @@ def data_directory(folder: Path, server: ServerPlan) -> Path:
     return own if is_former else named
 
 
-def write_configuration(folder: Path, server: ServerPlan, plan: ClusterPlan) -> None:
-    """Write a server's file if it is missing. Else only correct `dir`, because servers save their state there."""
+def server_secret_of(folder: Path, plan: ClusterPlan) -> str:
+    """Return the secret in the servers' files, or a new one if they have none."""
+    saved = (_saved_settings(folder, server).get(SERVER_SECRET) for server in plan.servers)
+    return next(filter(None, saved), None) or new_secret()
+
+
+def write_configuration(folder: Path, server: ServerPlan, plan: ClusterPlan, secret: str) -> None:
+    """Write a server's file if it is missing. Else only correct `dir` and add what an earlier release has not written.
+
+    Servers save their state there. `secret` is the result of server_secret_of().
+    """
     path = config_path(folder, server)
     # This keeps other users from data and logs, also where they can enter the cluster's folder.
     path.parent.mkdir(mode=0o700, exist_ok=True)
@@ -57,6 +66,8 @@ def write_configuration(folder: Path, server: ServerPlan, plan: ClusterPlan) -> 
         text = edited(path, lambda words: ["dir", directory] if words[0] == "dir" else words)
         if isinstance(server, NodePlan) and _SAVES_USERS[0] not in _saved_settings(folder, server):
             text = text.rstrip("\n") + "\n" + config_lines(_SAVES_USERS)
+        if SERVER_SECRET not in _saved_settings(folder, server):
+            text = text.rstrip("\n") + "\n" + config_lines((SERVER_SECRET, secret))
         if to_bytes(text) != path.read_bytes():
             replace_file(path, [to_bytes(text)])
         return
@@ -68,7 +79,7 @@ def write_configuration(folder: Path, server: ServerPlan, plan: ClusterPlan) -> 
         text = proxy_config(server, path.parent)
     else:
         text = sentinel_config(server, plan, path.parent)
-    write_private(path, text, durably=False)
+    write_private(path, text + config_lines((SERVER_SECRET, secret)), durably=False)
 
 
 def saved_mode(folder: Path, plan: ClusterPlan) -> str:
@@ -108,7 +119,7 @@ def _inherited_settings(folder: Path, plan: ClusterPlan) -> dict[str, str]:
     """
     if saved := _typical_settings(folder, plan):
         return {name: value for name, value in saved.items() if name.startswith(_INHERITED)}
-    secret = {_SECRET: secrets.token_hex(32)} if plan.shape.is_cluster and plan.options.password else {}
+    secret = {_SECRET: new_secret()} if plan.shape.is_cluster and plan.options.password else {}
     return secret | ({"aof-history-seconds": "3600"} if plan.shape.persistent else {})
 
 

@@ -39,7 +39,7 @@ from trivet_deploy.servers.backends.trivet import TrivetBackend
 from trivet_deploy.servers.launcher import settings
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.certificates import NoCertificates, make_certificates
-from trivet_deploy.servers.launcher.folders import config_path, saved_mode, write_configuration
+from trivet_deploy.servers.launcher.folders import config_path, saved_mode, server_secret_of, write_configuration
 from trivet_deploy.servers.launcher.known import remember
 from trivet_deploy.servers.launcher.login import login_of
 from trivet_deploy.servers.launcher.plan import (
@@ -135,8 +135,9 @@ def launch(
             raise LaunchError(f"port {port} for {use} is in use by {holder}. End it, or {_other_ports(folder, state)}")
     with _write_errors(folder):
         new = [node for node in state.plan.own_nodes if not config_path(folder, node).exists()]
+        secret = server_secret_of(folder.resolve(), state.plan)
         for server in missing:
-            write_configuration(folder.resolve(), server, state.plan)
+            write_configuration(folder.resolve(), server, state.plan, secret)
         state = attrs.evolve(state, plan=settings.save_given(folder.resolve(), state.plan, new))
         if only is None:
             state = attrs.evolve(state, plan=settings.save_password(folder.resolve(), state.plan))

@@ -22,8 +22,10 @@ from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_node.server.synchronous import orders
 from trivet_wire import errors
+from trivet_wire.commands.connection import may_read_secret
 from trivet_wire.config_text import to_bytes, to_text
 from trivet_wire.glob import glob_match
+from trivet_wire.server_secret import SERVER_SECRET
 
 _GLOB_MARKS: Final = b"*?["
 # The attributes of settings that stay the same until the data is loaded.
@@ -43,6 +45,8 @@ def get(server: Server, client: Client, arguments: list[bytes]) -> None:
         for name, row in SETTINGS.items():
             if not row.hidden and (pattern == b"*" or glob_match(pattern.lower(), name.encode())):
                 found.setdefault(name, (name.encode(), row))
+    if SERVER_SECRET in found and not may_read_secret(client.user):
+        del found[SERVER_SECRET]
     client.reply.map(len(found))
     for shown, row in found.values():
         client.reply.bulk(shown)

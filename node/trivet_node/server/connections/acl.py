@@ -1,7 +1,7 @@
 """Users in the running server: logins, what each client may run, and ACL LOG. (Redis: acl.c.)
 
 A client whose user may not do everything has the flag RESTRICTED. Then admission.py, EXEC, scripts and SORT ask here.
-Clients without a user, such as the primary of this node, may run everything.
+Clients without a user, such as the primary of this node and servers that know its secret, may run everything.
 """
 
 from typing import Final
@@ -17,6 +17,7 @@ from trivet_wire.acl.log import LogEntry
 from trivet_wire.acl.selector import AccessRequest, ChannelAccess, Denial, KeyAccess, RuleError
 from trivet_wire.acl.users import User, Users
 from trivet_wire.config_text import to_bytes
+from trivet_wire.server_secret import accepts_secret
 
 _WRITES: Final = frozenset(["insert", "delete", "update"])
 
@@ -74,7 +75,7 @@ def update_clients(server: Server, clients: list[Client] | None = None) -> None:
 def log_in(server: Server, client: Client, command: bytes, name: bytes, password: bytes) -> bool:
     """Make the client a user's. Return whether the password was right."""
     user = server.users.log_in(name, password)
-    if user is None:
+    if user is None and not accepts_secret(server.config.server_secret, name, password):
         _log(server, client, ("auth", "toplevel"), command, name)
         return False
     client.set_user(user)

@@ -13,7 +13,7 @@ _HIDDEN: Final = b"(redacted)"
 _HIDDEN_SETTINGS: Final = frozenset(
     [
         *(b"masterauth", b"masteruser", b"requirepass", b"cluster-secret", b"cluster-secret-previous"),
-        *(b"primaryauth", b"primaryuser", b"tls-key-file-pass", b"tls-client-key-file-pass"),
+        *(b"primaryauth", b"primaryuser", b"tls-key-file-pass", b"tls-client-key-file-pass", b"server-secret"),
     ]
 )
 _FIRST_SETTING: Final = 2

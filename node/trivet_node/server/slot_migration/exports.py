@@ -17,7 +17,7 @@ from trivet_node.cluster.slot_ledger import saved_ledger
 from trivet_node.cluster.slot_migration import DOUBT_MS, FAILED, SUCCESS, Migration
 from trivet_node.cluster.slots import slot_flags, slot_ranges
 from trivet_node.cluster.state import ClusterState
-from trivet_node.replication.handshake import auth_arguments
+from trivet_node.config.settings import logins_of
 from trivet_node.server.connections import pause
 from trivet_node.server.slot_migration import fencing, slot_ledger
 from trivet_node.server.state import Server
@@ -37,8 +37,7 @@ _CLAIM_REPORTED: Final = declare_step("slot move: the source has learned of the 
 
 def start(server: Server, migration: Migration) -> None:
     """Start to move slots of this node to another."""
-    credentials = auth_arguments(server.config.masteruser, server.config.masterauth)
-    export = Export(migration, credentials, server.propagated_commands)
+    export = Export(migration, logins_of(server.config), server.propagated_commands)
     server.slot_migrations.insert(0, migration)
     server.set_slot_exports([*server.slot_exports, export])
     server.log.notice(f"Slot migration {migration.name}: moving {migration.ranges_text()} to {migration.target_id}")
@@ -65,8 +64,7 @@ def resume(server: Server, state: ClusterState) -> None:
 
 
 def _new_inquiry(server: Server, migration: Migration, now_ms: int) -> Export:
-    credentials = auth_arguments(server.config.masteruser, server.config.masterauth)
-    inquiry = Export(migration, credentials, server.propagated_commands)
+    inquiry = Export(migration, logins_of(server.config), server.propagated_commands)
     inquiry.become_inquiry(now_ms)
     return inquiry
 

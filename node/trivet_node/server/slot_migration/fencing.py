@@ -19,8 +19,8 @@ from trivet_node.cluster.slot_ledger import present_primary
 from trivet_node.cluster.slot_migration import SUCCESS, Migration
 from trivet_node.cluster.state import ClusterState
 from trivet_node.command import CommandError
+from trivet_node.config.settings import logins_of
 from trivet_node.keyspace.slot_migration import keys_in_slot
-from trivet_node.replication.handshake import auth_arguments
 from trivet_node.server.checks import has_failed_disk
 from trivet_node.server.replication import replaced_data
 from trivet_node.server.state import CHECK_LOADING, Server
@@ -86,9 +86,8 @@ def tick(server: Server, state: ClusterState) -> None:
     named_id = state.random.choice(targets)
     target = present_primary(state, named_id)
     if target is not None:
-        credentials = auth_arguments(server.config.masteruser, server.config.masterauth)
         migration = Migration(state.myself.id, [], state.myself.id, target.id, now_ms)
-        export = Export(migration, credentials, server.propagated_commands)
+        export = Export(migration, logins_of(server.config), server.propagated_commands)
         export.become_inquiry(now_ms)
         server.key_discard = Discard(export, named_id, moves.number)
         server.drivers.slot_migration.start(export)

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from trivet_node.config.settings import logins_of
 from trivet_node.replication.failover import IN_PROGRESS
 from trivet_node.replication.handshake import (
     FAILOVER,
@@ -31,8 +32,7 @@ def new_handshake(server: Server) -> Handshake:
     config = server.config
     replication_id, next_offset = recovery.resume_point(server)
     identity = ReplicaIdentity(
-        config.masteruser,
-        config.masterauth,
+        logins_of(config),
         config.replica_announce_port or (config.tls_replication and config.tls_port) or config.port,
         config.replica_announce_ip,
         "" if server.cluster is None else server.cluster.state.myself.primary_id,

@@ -36,7 +36,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     path.mkdir(parents=True)
     state_file.save(path, STATE)
     for server in PLAN.servers:
-        write_configuration(path, server, PLAN)
+        write_configuration(path, server, PLAN, "secret")
     for port in ALL:
         save_view(path, port, ALL)
     return path
@@ -115,7 +115,7 @@ def test_only_new_clusters_get_a_history(folder: Path) -> None:
         path.write_text(path.read_text().replace(line, ""))
     paths[0].unlink()
     for node, path in zip(PLAN.nodes, paths, strict=True):
-        write_configuration(folder, node, PLAN)
+        write_configuration(folder, node, PLAN, "secret")
         assert "aof-history" not in path.read_text()
 
 
@@ -125,6 +125,6 @@ def test_an_asynchronous_replica_does_not_decide_the_mode_of_its_cluster(tmp_pat
     for node, mode in ((first, "async"), (second, "sync")):
         (tmp_path / node.name).mkdir()
         config_path(tmp_path, node).write_text(f"replication-mode {mode}\n")
-    write_configuration(tmp_path, new, plan)
+    write_configuration(tmp_path, new, plan, "secret")
     assert saved_mode(tmp_path, plan) == "sync"
     assert "replication-mode sync" in config_path(tmp_path, new).read_text().replace('"', "")

@@ -18,6 +18,7 @@ from trivet_node.replication.history import NO_ID, History, new_replication_id
 from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.snapshot_parser import SnapshotError, SnapshotParser
 from trivet_wire.replies import encode_command
+from trivet_wire.server_secret import login_requests
 
 
 @pytest.mark.parametrize("seed", range(scaled(3)))
@@ -134,7 +135,7 @@ def run_handshake(handshake: Handshake, answers: dict[bytes, bytes]) -> list[byt
 
 
 def test_handshake_for_everything() -> None:
-    handshake = Handshake(ReplicaIdentity("", "", 7001, ""), b"?", -1)
+    handshake = Handshake(ReplicaIdentity([], 7001, ""), b"?", -1)
     requests = run_handshake(handshake, {b"PING": b"+PONG", b"PSYNC": b"+FULLRESYNC %s 77" % (b"f" * 40)})
     assert requests == [
         encode_command([b"PING"]),
@@ -147,7 +148,7 @@ def test_handshake_for_everything() -> None:
 
 
 def test_handshake_with_password_and_address() -> None:
-    handshake = Handshake(ReplicaIdentity("me", "secret", 7001, "host"), b"a" * 40, 12)
+    handshake = Handshake(ReplicaIdentity(login_requests("", "me", "secret"), 7001, "host"), b"a" * 40, 12)
     requests = run_handshake(
         handshake, {b"PING": b"-NOAUTH Authentication required.", b"PSYNC": b"+CONTINUE " + b"b" * 40}
     )
@@ -158,7 +159,7 @@ def test_handshake_with_password_and_address() -> None:
 
 
 def test_a_replica_of_a_cluster_checks_the_id_of_its_primary() -> None:
-    identity = ReplicaIdentity("", "", 7001, "", "c" * 40)
+    identity = ReplicaIdentity([], 7001, "", "c" * 40)
     requests = run_handshake(Handshake(identity, b"?", -1), {b"PSYNC": b"+FULLRESYNC %s 77" % (b"f" * 40)})
     assert requests[2] == encode_command([b"REPLCONF", b"primary-id", b"c" * 40])
     with pytest.raises(HandshakeError, match="has been replaced"):
@@ -166,7 +167,7 @@ def test_a_replica_of_a_cluster_checks_the_id_of_its_primary() -> None:
 
 
 def test_an_old_primary_continues_without_an_id() -> None:
-    handshake = Handshake(ReplicaIdentity("", "", 1, ""), b"a" * 40, 12)
+    handshake = Handshake(ReplicaIdentity([], 1, ""), b"a" * 40, 12)
     run_handshake(handshake, {b"REPLCONF": b"-ERR unknown command", b"PSYNC": b"+CONTINUE"})
     assert (handshake.outcome, handshake.replication_id) == (PARTIAL_RESYNC, b"a" * 40)
 
@@ -184,7 +185,7 @@ def test_an_old_primary_continues_without_an_id() -> None:
 )
 def test_a_primary_that_does_not_serve_us(answers: dict[bytes, bytes]) -> None:
     with pytest.raises(HandshakeError):
-        run_handshake(Handshake(ReplicaIdentity("", "x", 1, ""), b"?", -1), answers)
+        run_handshake(Handshake(ReplicaIdentity(login_requests("", "", "x"), 1, ""), b"?", -1), answers)
 
 
 @pytest.mark.parametrize("seed", range(10))
