@@ -132,6 +132,7 @@ def test_the_first_password_comes_one_container_at_a_time(compose):
     assert b"OK" in [node.call("SET", "key", "value") for node in compose.nodes]
 
 
+@pytest.mark.needs("timeout")
 def test_a_node_that_came_after_the_first_password_stays_when_the_password_changes(compose):
     compose.up("")
     for server in compose.servers:
