@@ -938,9 +938,9 @@ RULES: Final = (
         "users",
         WARNING,
         users,
-        "After a failover, clients would have other rights. ACL LIST shows the rules on a node that is right. Send the "
-        "others `ACL SETUSER NAME reset RULES` or `ACL DELUSER NAME`, then `CONFIG REWRITE`, or with an aclfile "
-        "`ACL SAVE`.",
+        "After a failover, clients would have other rights. ACL LIST shows the rules on a node that is right. With "
+        "synchronous replication, send it `ACL SHARE`. Otherwise send the others `ACL SETUSER NAME reset RULES` or "
+        "`ACL DELUSER NAME`, then `CONFIG REWRITE`, or with an aclfile `ACL SAVE`.",
     ),
     Rule("no-persistence", WARNING, no_persistence, "Set appendonly yes, unless a restart may lose all keys."),
     Rule(

@@ -318,7 +318,8 @@ class ServerGroup(ABC):
             raise LocalServerError(f"{self.backend.name} has no synchronous replication; sync needs server='trivet'")
         if obstacle := sync_obstacle(self._shape, (settings or {}).items()):
             raise LocalServerError(obstacle)
-        self._settings += config_lines((MODE_SETTING, SYNC))
+        # A test must find what its application finds on Redis, whose nodes have their own users.
+        self._settings += config_lines((MODE_SETTING, SYNC), ("acl-shared", (settings or {}).get("acl-shared", "no")))
         self._is_sync = True
 
     def _sync_problem(self) -> str:
