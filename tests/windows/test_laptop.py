@@ -92,6 +92,7 @@ def test_each_command_has_help_or_says_what_to_use(capsys):
     assert working == {"run", "lint", "fault", "status", "kill", "pause", "resume", "restart"} | {
         "cluster",
         "form",
+        "password",
         "top",
         "watch",
         "metrics",

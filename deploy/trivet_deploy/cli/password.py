@@ -23,7 +23,7 @@ from trivet_deploy.cli.monitor_options import behind_proxy, choose_target, find_
 from trivet_deploy.cli.password_files import PasswordFileError, password_in
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.launcher import state as state_file
-from trivet_deploy.servers.launcher.known import KnownCluster, known_clusters
+from trivet_deploy.servers.launcher.known import KnownCluster, TemporaryCluster, known_clusters
 from trivet_deploy.servers.launcher.login import login_of
 from trivet_deploy.tables import echo
 from trivet_wire.addresses import Address
@@ -68,8 +68,11 @@ def _run(
 ) -> None:
     if server is not None and (port is not None or folder is not None):
         raise click.UsageError("HOST:PORT excludes --port and --dir")
+    local = _local_cluster(server, port, folder)
+    if isinstance(local, TemporaryCluster):
+        raise click.ClickException("these servers are those of `trivet run`, which could no longer log in at them")
     new = _new_password(file, confirms=not drops_old)
-    if local := _local_cluster(server, port, folder):
+    if local:
         plan = local.state.plan
         logins = _logins(login_of(plan), new)
         nodes, sentinels = ([each.address for each in part] for part in ((*plan.nodes, *plan.added), plan.sentinels))

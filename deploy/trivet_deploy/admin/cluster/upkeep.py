@@ -1,7 +1,8 @@
 """What `trivet form` does: forms or repairs a cluster, waits until it is ready, and spreads it. Once, or for ever."""
 
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Final, NoReturn
 
 import attrs
@@ -89,15 +90,11 @@ class Upkeep:
         cluster.meter = self.layout.progress.meter
         try:
             with unwrap_group(NotReady, *_ERRORS):
-                async with self.layout.runtime.open_nursery() as nursery:
-                    # Servers with different passwords get ready only with the secret, and some may start late.
-                    if not await self._share_secret(self.layout.members, replaces=False):
-                        nursery.start_soon(self._offer_secret)
+                async with self._offering_secret():
                     if self.layout.is_cluster:
                         result, members = await self._keep_cluster(cluster, timeout_s, uptime_min_s)
                     else:
                         result, members = await self._keep_replicas(cluster, timeout_s), self.layout.members
-                    nursery.cancel_scope.cancel()
                 await self._settle_secret(members)
                 return result
         except _ERRORS as error:
@@ -126,10 +123,24 @@ class Upkeep:
         summary = _summary(await ask_cluster_nodes(cluster.connection(cluster.entry)))
         return "\n".join(filter(None, (losses, "; ".join([summary, *remarks])))), whole.members
 
-    async def _offer_secret(self) -> None:
-        await self.layout.runtime.sleep(_SECRET_RETRY_S)
-        while not await self._share_secret(self.layout.members, replaces=False):
-            await self.layout.runtime.sleep(_SECRET_RETRY_S)
+    @asynccontextmanager
+    async def _offering_secret(self) -> AsyncIterator[None]:
+        """Give the secret also to servers that start during the block. If passwords differ, none gets ready without."""
+        offer = partial(self._share_secret, self.layout.members, replaces=False)
+
+        async def repeat() -> None:
+            while True:
+                await self.layout.runtime.sleep(_SECRET_RETRY_S)
+                if await offer():
+                    return
+
+        if await offer():
+            yield
+            return
+        async with self.layout.runtime.open_nursery() as nursery:
+            nursery.start_soon(repeat)
+            yield
+            nursery.cancel_scope.cancel()
 
     async def _settle_secret(self, members: Sequence[Member]) -> None:
         """Only a ready deployment has shown that all these servers belong to it, so only now another secret goes."""

@@ -38,6 +38,8 @@ CHOOSING = {
     "restart": "--primary-of a",
     "cluster check": "",
     "cluster replication": "async",
+    "password set": "",
+    "password drop-old": "",
 }
 # These always need the address of a server, or a file.
 NAMING = {"form", "backup", "restore", "hotkeys", "rdb"} | {
@@ -144,7 +146,8 @@ def test_each_command_means_the_temporary_servers(lasting, options):
     with lasting.untouched(), inside_run(lasting, f"{options} --password p@ss --down-after-ms 60000") as variables:
         untried = {name: f"{name} {arguments}" for name, arguments in CHOOSING.items()}
         node, *_, last = servers(variables)
-        for line in (untried.pop("up"), untried.pop("down"), f"up --fresh --port {node['port']}"):
+        refused = [untried.pop(name) for name in ("up", "down", "password set", "password drop-old")]
+        for line in (*refused, f"up --fresh --port {node['port']}"):
             assert "those of `trivet run`" in output(line, variables, (1,))
         assert node["name"] in output(untried.pop("status"), variables, (0, 1))
         assert f"`trivet run` on port {node['port']}" in output("list", variables)
