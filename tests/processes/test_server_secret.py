@@ -147,6 +147,21 @@ def test_a_required_cluster_secret_is_not_replaced_by_it(tmp_path):
         assert not is_ok(other)
 
 
+def test_a_node_with_it_meets_a_container_of_0_11_whose_bus_secret_is_the_password(tmp_path):
+    login = ("--requirepass", "word", "--masterauth", "word")
+    with (
+        start_node(tmp_path, *login, "--cluster-secret", "word") as old,
+        start_node(tmp_path, *login, *WITH_SECRET) as new,
+    ):
+        ask(new, "CLUSTER", "MEET", HOST, old.port)
+
+        def is_linked(node):
+            lines = ask(node, "CLUSTER", "NODES", login=("word",)).decode().splitlines()
+            return sum(" connected" in line and "handshake" not in line for line in lines) == 2
+
+        wait_until(lambda: is_linked(old) and is_linked(new), TIMEOUT_S, "both have their links")
+
+
 def test_a_proxy_takes_the_secret_of_its_sentinel_and_saves_it_in_its_file(tmp_path, stack):
     node = stack.enter_context(start_trivet_node(tmp_path))
     sentinel = stack.enter_context(start_sentinel_of(tmp_path, node.port))

@@ -191,6 +191,6 @@ def test_an_emptied_node_with_old_keys_rejoins_if_the_operator_follows_the_advic
         node.storage.put(path, data)
     node.start()
     system.wait_until_whole(without=frozenset([node]))
-    assert system.call(node, "DBSIZE") == 1
+    system.expect(lambda: system.call(node, "DBSIZE") == 1, "the load of the old key")
     system.operator.complete(Operator(system).form())
     assert_whole(system)
