@@ -20,6 +20,7 @@ The text of a ledger has no blanks: `shard/slots/migrating/importing/offers/impo
 from functools import lru_cache
 from typing import Final, final
 
+from trivet_node.cluster import sending
 from trivet_node.cluster.epochs import EpochCause, greatest_epoch, take_epoch
 from trivet_node.cluster.nodes import NEVER, ClusterNode, same_shard
 from trivet_node.cluster.slots import format_slots, parse_slots, slots_by_node, slots_in
@@ -72,6 +73,9 @@ def replace(state: ClusterState, text: str) -> None:
         begun = sum(parse_ledger(text).importing.values()) & ~(sum(earlier.importing.values()) if earlier else 0)
         if returning := begun & state.shard_slots():
             state.table.release(returning)
+        if state.shard_slots() & ~parse_ledger(text).slots:
+            # This node may have ignored the claim of the new owner, whose next heartbeat can be seconds away.
+            sending.ping_idle(state, [node for node in state.voters() if not same_shard(node, state.myself)])
     state.table.ledger = text
 
 

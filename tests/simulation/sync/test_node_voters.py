@@ -145,6 +145,19 @@ def test_voters_that_run_a_long_command_let_the_primary_remove_them(simulate):
     assert system.call(primary, "EVAL", script, 1, KEY, limit_ms=3500) == 1
 
 
+def test_the_replica_of_a_source_soon_names_the_new_owner_of_a_slot(system):
+    """`redis-cli --cluster` checks that right after a move."""
+    (source, replica), (target, _), _ = system.shards
+    source_id, target_id = source.state.myself.id, target.state.myself.id
+    for slot in range(5):
+        demand(system, target, "CLUSTER", "SETSLOT", slot, "IMPORTING", source_id)
+        demand(system, source, "CLUSTER", "SETSLOT", slot, "MIGRATING", target_id)
+        for node in (target, source):
+            demand(system, node, "CLUSTER", "SETSLOT", slot, "NODE", target_id)
+        system.world.run(50)
+        assert replica.state.nodes[target_id].slots >> slot & 1
+
+
 def test_the_cluster_serves_without_all_its_replicas(system):
     for _, replica in system.shards:
         replica.lose_power()
