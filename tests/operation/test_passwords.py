@@ -14,7 +14,6 @@ from tests.support.entry_point import Volume
 from tests.support.processes import HOST, ForkedServer, call, free_port, require_redis_server, wait_until
 from tests.support.proxies import Line
 from tests.support.tools import ROOT
-from trivet_deploy.admin.cluster import passwords
 from trivet_deploy.admin.cluster.server_secret import choose
 from trivet_deploy.model.info import pairs
 from trivet_wire.connection import encode_request
@@ -169,7 +168,7 @@ def is_healthy(node, password):
     return subprocess.run(check, env=os.environ | {"TRIVET_PASSWORD": password}, check=False).returncode == 0
 
 
-def test_servers_that_are_down_or_lack_the_new_password_are_named(compose, monkeypatch):
+def test_servers_that_are_down_or_lack_the_new_password_are_named(compose):
     compose.up("old")
     assert "the new password is not set on" in compose.change("drop-old", password="old", status=1)
     assert "no password was changed" in compose.change("set", password="wrong", status=1)
@@ -187,15 +186,17 @@ def test_servers_that_are_down_or_lack_the_new_password_are_named(compose, monke
     compose.trivet("password", "set", *from_file, compose.nodes[0].address, password="old", new="other")
     assert [server.accepted() for server in compose.servers] == [{"old", "new"}] * 5
 
-    async def ask_info(server, ask=passwords.ask_info):
-        sample = await ask(server)
-        sample.info["acl_shared"] = shared
-        return sample
-
-    monkeypatch.setattr(passwords, "ask_info", ask_info)
-    compose.nodes[1].stop()
-    for shared, status, words in (("0", 1, f"{compose.nodes[1].address}: "), ("1", 0, "when it returns")):  # noqa: B007
-        assert words in compose.change("drop-old", password="old", status=status)
+    first, second = compose.nodes
+    second.stop()
+    assert first.call("CONFIG", "SET", "acl-shared", "no") == b"OK"
+    assert f":{second.port}: " in compose.change("set", password="old", status=1)
+    assert first.call("CONFIG", "SET", "acl-shared", "yes") == b"OK"
+    wait_until(lambda: b"acl_shared:1" in first.call("INFO", "server"), TIMEOUT_S, "the node shares its users")
+    assert "when it returns" in compose.change("drop-old", password="old")
+    second.start("old")
+    wait_until(lambda: second.accepted() == {"new"}, TIMEOUT_S, "the node has caught up")
+    second.start("old")
+    assert [server.accepted() for server in compose.servers] == [{"new"}] * 5
 
 
 def test_form_gives_one_secret_to_all_and_keeps_it(compose):

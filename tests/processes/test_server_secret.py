@@ -187,3 +187,15 @@ def test_a_proxy_takes_the_secret_of_its_sentinel_and_saves_it_in_its_file(tmp_p
             sentinel.start()
     assert info_fields(with_file.call("INFO", "server"))["tcp_port"] == str(node.port)
     assert not any(SECRET in each.log() for each in proxies)
+
+
+def test_an_ordinary_user_cannot_announce_a_sentinel_that_would_be_offered_the_secret(tmp_path, stack):
+    node = stack.enter_context(start_trivet_node(tmp_path, *WITH_SECRET))
+    hello = ("PUBLISH", "__sentinel__:hello", "anything")
+    assert node.call("ACL", "SETUSER", "shop", "on", ">word", "~*", "&*", "+@all", "-@dangerous") == b"OK"
+    assert node.call("ACL", "SETUSER", "watcher", "on", ">word", "&*", "+publish", "+slaveof") == b"OK"
+    assert str(ask(node, *hello, login=("shop", "word"))).startswith("NOPERM")
+    script = f"return redis.call('PUBLISH', '{hello[1]}', 'anything')"
+    assert "channel" in str(ask(node, "EVAL", script, 0, login=("shop", "word")))
+    assert ask(node, "PUBLISH", "news", "anything", login=("shop", "word")) == 0
+    assert ask(node, *hello, login=("watcher", "word")) == 0

@@ -9,8 +9,15 @@ from typing import Final, final
 from trivet_node.command import Command
 from trivet_wire.acl.users import User
 from trivet_wire.glob import glob_match
+from trivet_wire.pushes import HELLO_CHANNEL
 
 CHANNEL_COMMANDS: Final = frozenset(["publish", "spublish", "subscribe", "ssubscribe", "psubscribe"])
+_HELLO: Final = HELLO_CHANNEL.encode()
+
+
+def is_hello(command: Command, arguments: list[bytes]) -> bool:
+    """Return whether a request publishes a message for the sentinels."""
+    return command.name == "publish" and arguments[1] == _HELLO
 
 
 @final
@@ -30,7 +37,7 @@ class QuickPermissions:
         name = command.name
         if not self._all_commands and name not in self._commands:
             return False
-        if not self._all_channels and name in CHANNEL_COMMANDS:
+        if name in CHANNEL_COMMANDS and (not self._all_channels or is_hello(command, arguments)):
             return False
         if self._all_keys or command.is_keyless:
             return True

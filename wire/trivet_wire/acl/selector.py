@@ -83,6 +83,10 @@ class Denial:
         return _REASONS[self.rank]
 
 
+def channel_denial(channel: bytes) -> Denial:
+    return Denial(_CHANNEL, 0, channel)
+
+
 @attrs.define
 class KeyPattern:
     """A pattern of keys, and whether commands may read or write them."""

@@ -7,19 +7,20 @@ Clients without a user, such as the primary of this node and servers that know i
 from typing import Final
 
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, IN_TRANSACTION, RESTRICTED, UNAUTHENTICATED, Client
-from trivet_node.clients.permissions import CHANNEL_COMMANDS
+from trivet_node.clients.permissions import CHANNEL_COMMANDS, is_hello
 from trivet_node.command import NO_AUTH, WRITE, Command, keys_with_flags
 from trivet_node.server.state import Server
 from trivet_wire import errors
 from trivet_wire.acl import file
 from trivet_wire.acl.categories import CommandCatalog
 from trivet_wire.acl.log import LogEntry
-from trivet_wire.acl.selector import AccessRequest, ChannelAccess, Denial, KeyAccess, RuleError
+from trivet_wire.acl.selector import AccessRequest, ChannelAccess, Denial, KeyAccess, RuleError, channel_denial
 from trivet_wire.acl.users import User, Users
 from trivet_wire.config_text import to_bytes
 from trivet_wire.server_secret import accepts_secret
 
 _WRITES: Final = frozenset(["insert", "delete", "update"])
+_REPLICAOF: Final = ("slaveof", "replicaof")
 
 
 def define_users(server: Server) -> None:
@@ -96,6 +97,10 @@ def check(server: Server, client: Client, command: Command, arguments: list[byte
     if client.user is None or client.flags & RESTRICTED == 0:
         return None
     denial = client.user.check(access_request(command, arguments))
+    if denial is None and server.config.server_secret and is_hello(command, arguments):
+        # Sentinels would offer the secret to a server that this message announces. REPLICAOF could get it, too.
+        is_trusted = any(client.user.check(AccessRequest(name, [name.encode()])) is None for name in _REPLICAOF)
+        denial = None if is_trusted else channel_denial(arguments[1])
     if denial is not None and context:
         _log(server, client, (denial.reason, context), denial.refused, client.user.name)
     return denial

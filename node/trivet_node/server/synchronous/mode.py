@@ -115,7 +115,7 @@ def _obstacle_of_nodes(server: Server) -> str:
 def _obstacle_of_voters(server: Server, now_ms: int) -> str:
     voting = server.synchronous.voting
     if count := _other_sentinels(server):
-        return f"{count} of its sentinels are those of Redis or Valkey, or may not send REPLCONF"
+        return f"{count} of its sentinels are those of Redis or Valkey or have connected without the right to REPLCONF"
     if any(report.replaces_voters is None for report in voting.sentinels()):
         return "a sentinel is Trivet 0.11"
     obstacle = voting.sentinels_obstacle(now_ms)
