@@ -347,6 +347,25 @@ def test_a_promotion_while_the_sentinels_are_down_loses_nothing_when_they_return
     assert increment(system, primary_of(system)) == 7
 
 
+@pytest.mark.parametrize("index", [0, 1], ids=["primary", "replica"])
+def test_an_operator_cannot_promote_older_files_while_the_sentinels_are_down(simulate, index):
+    system = simulate(BY_HAND)
+    node = system.nodes[index]
+    assert increment(system, system.nodes[0]) == 1
+    roll_back = node.storage.snapshot()
+    assert increment(system, system.nodes[0]) == 2
+    system.world.run(1500)
+    for server in system.servers:
+        server.kill()
+    roll_back()
+    for each in system.nodes:
+        each.start()
+    system.world.run(2500)
+    assert "FAILOVER ACCEPT-LOSS" in str(system.call(node, "REPLICAOF", "NO", "ONE", limit_ms=5000))
+    system.heal()
+    assert increment(system, primary_of(system)) == 3
+
+
 def test_the_members_notice_that_the_hosts_of_all_sentinels_have_vanished(simulate):
     system = simulate(BY_HAND)
     system.world.cut(system.sentinels, system.world.machines)

@@ -71,6 +71,8 @@ def answer(server: Server, replica: Replica, text: bytes) -> bytes:
     leads = is_primary and in_sync.state is State.LEADS
     continues = replication.history.can_continue(message.history_id.encode(errors="replace"), message.next_offset)
     is_behind = not continues and message.next_offset > in_sync.loaded_offset + 1
+    if not is_behind and message.record == in_sync.configuration:
+        machine.note_lesser_node(message.node)
     hands_over = leads and replication.failover.state == IN_PROGRESS and replication.failover.is_target(replica)
     follows = "" if server.role.link is None else host_and_port(server.role.link.host, server.role.link.port)
     return encode_message(

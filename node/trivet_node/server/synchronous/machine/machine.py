@@ -130,6 +130,8 @@ class SyncMachine:
         self.gives_way_until_ms = 0
         # An operator has promoted this node since its start.
         self._is_promoted_by_hand = False
+        # The IDs of the nodes whose handshakes have shown that they have no more data than this primary.
+        self._lesser_nodes: set[str] = set()
         # Why this primary does not begin the mode by itself, since when, and what the log has last said.
         self.obstacle, self._obstacle_since_ms, self._logged_obstacle = "", 0, ""
         # Why a primary with the mode has not proposed its first version at the last step.
@@ -169,7 +171,8 @@ class SyncMachine:
         # A copy of the primary's directory has its IDs, and must not resume while the primary works.
         if record is not None and self.voting.has_majority(as_primary=record.primary == myself):
             self._start = None
-        if self._may_end() or (self._is_promoted_by_hand and self.voting.members_can_decide()):
+        has_most = all(one.node == myself.node or one.node in self._lesser_nodes for one in members_of(record))
+        if self._may_end() or (self._is_promoted_by_hand and has_most and self.voting.members_can_decide()):
             self._start = None
         return warning
 
@@ -221,6 +224,10 @@ class SyncMachine:
     def promote_by_hand(self) -> None:
         self._is_promoted_by_hand = True
         self.in_sync.request_promotion()
+
+    def note_lesser_node(self, node: str) -> None:
+        if not self.has_compared():
+            self._lesser_nodes.add(node)
 
     def candidacy(self) -> Record | None:
         """Return the proposal of this node to replace the primary, as soon as voters may be asked to accept it."""
