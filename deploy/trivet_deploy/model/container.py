@@ -191,6 +191,9 @@ def _merged(
         # The operator has changed the password of the running server, and not yet that of the container.
         newer = {each for each in ("requirepass", *_LOGIN_USERS) if each not in changed and _value_in(saved, each)}
         given = [line for line in given if name(line) not in newer]
+    if before is not None and _value_in(given, "aclfile") == USERS_FILE:
+        # That file has each later change of these users, also their deletion.
+        given = [line for line in given if not _is_user(line) or name(line) in changed]
     replaced = changed | set(map(name, given))
     for login, user in _LOGIN_USERS.items():
         # The container's password is that of `default`, and would not let another saved user log in.

@@ -57,7 +57,7 @@ tls-session-caching tracking-table-max-keys zset-max-listpack-entries zset-max-l
 zset-max-ziplist-value hide-user-data-from-log
 
 advertised-version busy-failover-timeout cluster-secret cluster-secret-previous cluster-secret-required
-cluster-databases cluster-forget-failed-after cluster-isolation-timeout cluster-slot-migration-log-max-len
+acl-shared cluster-databases cluster-forget-failed-after cluster-isolation-timeout cluster-slot-migration-log-max-len
 cluster-slot-stats-enabled huge-pages lua-memory-limit replica-recovery-wait replica-replaced-files
 aof-history-max-size aof-history-seconds receipts-max-age receipts-max-memory receipts-max-sessions
 replication-mode availability-zone host-id search-default-dialect search-timeout rdb-short-back-lengths

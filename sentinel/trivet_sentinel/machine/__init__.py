@@ -21,6 +21,7 @@ failover.py    the leader promotes a replica, one function for each state
 handover.py    lets a primary that works change roles with a replica
 record.py      votes on the record of a group with synchronous replication, and follows it
 voters.py      shows and changes the sentinels that vote on a record
+users.py       votes on the users that nodes share
 timeline.py    keeps the steps of the last failovers
 groups.py      adds nodes and sentinels to groups, removes them, and switches the primary
 expiry.py      removes replicas and sentinels that have been gone for long

@@ -9,6 +9,9 @@ from tests.simulation.operating import KEY, configure, demand, logged_at, pipeli
 from tests.simulation.sync.stage import leads
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.servers import NODE_FILE, NODE_PORT
+from trivet_node.server.users import edits
+from trivet_node.server.users.edits import Configured
+from trivet_node.server.users.lines import lines_of, packed, unpacked
 
 pytestmark = pytest.mark.long
 
@@ -39,6 +42,16 @@ def accepting(system, name, password):
 
 def read_as(system, node, name, password):
     return pipeline(system, node, ("AUTH", name, password), ("GET", KEY))[-1]
+
+
+def stay_logged_in(system, node, name, password):
+    async def stay():
+        async with system.operator.connection(node) as connection:
+            await connection.call("AUTH", name, password)
+            await system.operator.sleep(60_000)
+
+    system.operator.begin(stay())
+    system.world.run(100)
 
 
 def restart(system, node):
@@ -101,6 +114,20 @@ def test_a_node_that_was_down_serves_no_data_before_it_has_caught_up(simulate, s
     assert (accepts(node, "shop", "old"), accepts(node, "shop", "new")) == (False, True)
 
 
+def test_a_login_with_the_first_password_of_a_new_node_ends_when_it_gets_the_users(simulate):
+    system = with_lines(simulate, "user shop on >old")
+    demand(system, system.nodes[0], "ACL", "SETUSER", "shop", "resetpass", ">new")
+    node = system.add_node(system.shards[0])
+    node.lines.append("user shop on >old")
+    repair = system.world.cut([node], system.servers)
+    node.start()
+    system.expect(lambda: node.is_ready, "its start")
+    stay_logged_in(system, node, "shop", "old")
+    assert b"user=shop" in system.call(node, "CLIENT", "LIST")
+    repair()
+    assert b"user=shop" not in sharing(system).call(node, "CLIENT", "LIST")
+
+
 def test_a_login_with_a_revoked_password_ends_when_the_node_catches_up(simulate):
     system = sharing(simulate(PAIR))
     primary, replica = system.nodes
@@ -110,14 +137,7 @@ def test_a_login_with_a_revoked_password_ends_when_the_node_catches_up(simulate)
     repair = system.world.cut([replica], system.servers)
     replica.start()
     system.expect(lambda: replica.is_ready, "its start")
-
-    async def stay():
-        async with system.operator.connection(replica) as connection:
-            await connection.call("AUTH", "shop", "old")
-            await system.operator.sleep(60_000)
-
-    system.operator.begin(stay())
-    system.world.run(100)
+    stay_logged_in(system, replica, "shop", "old")
     assert b"user=shop" in system.call(replica, "CLIENT", "LIST")
     repair()
     system.wait_until_whole()
@@ -180,14 +200,7 @@ def test_a_user_that_deletes_itself_gets_its_reply_and_its_other_clients_are_clo
     system = sharing(simulate(PAIR))
     primary, replica = system.nodes
     demand(system, primary, "ACL", "SETUSER", "shop", ">word", *RIGHTS)
-
-    async def stay():
-        async with system.operator.connection(replica) as connection:
-            await connection.call("AUTH", "shop", "word")
-            await system.operator.sleep(60_000)
-
-    system.operator.begin(stay())
-    system.world.run(100)
+    stay_logged_in(system, replica, "shop", "word")
     assert pipeline(system, primary, ("AUTH", "shop", "word"), ("ACL", "DELUSER", "shop")) == [b"OK", 1]
     system.world.run(10)
     assert not any(b"user=shop" in system.call(node, "CLIENT", "LIST") for node in system.nodes)
@@ -276,6 +289,82 @@ def test_an_unchanged_file_brings_no_user_back_and_an_edit_is_a_change(simulate,
     assert system.call(primary, "ACL", "DELUSER", "kim") == 1
     restart(system, replica)
     assert accepting(system, "kim", "word") == {False}
+
+
+def with_lines(simulate, *lines):
+    system = simulate(PAIR, is_formed=False)
+    for node in system.nodes:
+        node.lines += lines
+    system.form()
+    return sharing(system)
+
+
+@pytest.mark.parametrize("edit", ["", "user kim on >word"])
+def test_a_file_that_is_written_anew_from_its_template_changes_only_what_the_template_changes(simulate, edit):
+    system = with_lines(simulate, "user former on >word")
+    primary, replica = system.nodes
+    assert system.call(primary, "ACL", "DELUSER", "former") == 1
+    demand(system, primary, "ACL", "SETUSER", "shop", "on", ">word")
+    replica.lines.append(edit)
+    for _ in range(2):
+        demand(system, replica, "CONFIG", "REWRITE")
+        system.world.run(100)
+        replica.kill()
+        replica.storage.remove(NODE_FILE)
+        restart(system, replica)
+        assert primary.server.users.names() == [b"default", *[b"kim"] * bool(edit), b"shop"]
+
+
+def test_an_edit_of_a_right_brings_no_revoked_password_back(simulate):
+    system = with_lines(simulate, "user app on >old ~a*")
+    primary, replica = system.nodes
+    demand(system, primary, "ACL", "SETUSER", "app", "resetpass", ">new")
+    replica.storage.put(NODE_FILE, replica.storage.files()[NODE_FILE].replace(b"~a*", b"~a* ~b*"))
+    restart(system, replica)
+    assert (accepting(system, "app", "old"), accepting(system, "app", "new")) == ({False}, {True})
+    assert b"~b*" in primary.server.users.find(b"app").describe()
+    assert packed(lines_of(primary.server.users)) == primary.server.shared_users.decided().users
+
+
+def test_a_changed_option_changes_only_its_own_user():
+    before = Configured(("app one", "default old"), options={"app": "1", "default": "2"})
+    found = Configured(("app two", "default old"), options={"app": "3", "default": "2"})
+    unedited, _ = edits.after_start(before, found, ("app one", "default new"))
+    edit = edits.between(unedited, unpacked(found.saved))
+    assert edit({"app": "one", "default": "new"}) == {"app": "two", "default": "new"}
+
+
+def test_a_node_that_has_paused_sharing_brings_no_user_back(simulate):
+    system = sharing(simulate(PAIR))
+    primary, replica = system.nodes
+    demand(system, primary, "ACL", "SETUSER", "shop", "on", ">word")
+    configure(system, [replica], "acl-shared", "no")
+    demand(system, replica, "CONFIG", "REWRITE")
+    assert system.call(primary, "ACL", "DELUSER", "shop") == 1
+    restart(system, replica)
+    configure(system, [replica], "acl-shared", "yes")
+    assert accepting(sharing(system), "shop", "word") == {False}
+
+
+def test_a_change_needs_only_a_majority_after_acl_share(simulate):
+    system = sharing(simulate(PAIR))
+    system.sentinels[0].kill()
+    demand(system, system.nodes[0], "ACL", "SHARE")
+    demand(system, system.nodes[0], "ACL", "SETUSER", "shop")
+
+
+def test_an_acl_load_that_is_not_confirmed_leaves_the_edited_file(simulate):
+    system = simulate(attrs.evolve(PAIR, settings={"aclfile": "users.acl"}), is_formed=False)
+    for node in system.nodes:
+        node.storage.put("users.acl", b"user ann on >word\n")
+    system.form()
+    primary = sharing(system).nodes[0]
+    primary.storage.put("users.acl", b"user bob on >word\n")
+    for sentinel in system.sentinels:
+        sentinel.pause()
+    assert "not confirmed" in str(system.call(primary, "ACL", "LOAD", limit_ms=5000))
+    system.world.run(500)
+    assert primary.storage.files()["users.acl"] == b"user bob on >word\n"
 
 
 def test_acl_load_replaces_the_users_of_all_nodes(simulate):

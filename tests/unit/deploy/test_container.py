@@ -137,6 +137,13 @@ def test_users_and_saved_settings_last_and_a_variable_wins_while_it_is_set(volum
     assert (config.maxmemory, config.hz, len(config.save), config.replica_read_only) == (0, 20, 0, True)
 
 
+def test_an_unchanged_variable_brings_no_deleted_user_back_but_a_changed_one_does(volume):
+    Node(volume, TRIVET_SETTINGS="--user app on >word").run("ACL", "DELUSER", "app")
+    assert Node(volume, TRIVET_SETTINGS="--user app on >word").users.find(b"app") is None
+    assert Node(volume, TRIVET_SETTINGS="--user app on >other").users.log_in(b"app", b"other")
+    assert Node(volume, TRIVET_SETTINGS="--user app on >other").users.log_in(b"app", b"other")
+
+
 def test_a_changed_template_reaches_the_volume_but_an_unchanged_line_does_not(volume):
     template = volume.templates / "node.conf"
     template.write_text(template.read_text() + "hz 20\nmaxclients 500\nuser app on >first\n")

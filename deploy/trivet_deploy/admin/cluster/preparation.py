@@ -176,7 +176,7 @@ def _check_settings(member: _Node, new: _Node) -> None:
             raise ClusterProblem(f"{new.address} differs from {member.address}. Start it with {wanted}")
     if member.get("replication-mode") == b"sync" and "replication-mode" not in new.settings:
         raise ClusterProblem(f"the version of {new.address} has no synchronous replication. Upgrade it first")
-    if member.get("requirepass") and b"nopass" in new.users.get(b"default", []):
+    if b"nopass" not in member.users.get(b"default", [b"nopass"]) and b"nopass" in new.users.get(b"default", []):
         raise ClusterProblem(f"{member.address} has a password, but {new.address} has none. {_SAME_PASSWORD}")
 
 
@@ -241,7 +241,7 @@ def _missing_users(cluster: ClusterConnections, member: _Node, new: _Node) -> di
     if not (member.users and new.users):
         return {}
     for name in sorted(new.users.keys() - member.users.keys()):
-        cluster.warn(f"{new.address} keeps the user {name.decode(errors='replace')}, whom {member.address} lacks")
+        cluster.warn(f"{new.address} has the user {name.decode(errors='replace')}, whom {member.address} lacks")
     return {name: rules for name, rules in member.users.items() if rules != new.users.get(name)}
 
 

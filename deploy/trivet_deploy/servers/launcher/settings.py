@@ -140,7 +140,9 @@ def save_password(folder: Path, plan: ClusterPlan) -> ClusterPlan:
 def rewritten_password(folder: Path, plan: ClusterPlan) -> str:
     """Return the password that all nodes have saved since save_password(), else that of the plan."""
     saved = [value for _, value in current(folder, plan, "requirepass")] if plan.has_saved_password else []
-    return saved[0] if len(saved) == len(plan.nodes) and len(set(saved)) == 1 else plan.options.password
+    # Of the nodes that share their users, only the one that has got the command knows the password itself.
+    is_shared = any(folder.glob("*/*.users"))
+    return saved[0] if (is_shared or len(saved) == len(plan.nodes)) and len(set(saved)) == 1 else plan.options.password
 
 
 def _lines(settings: Iterable[Setting]) -> list[_Words]:

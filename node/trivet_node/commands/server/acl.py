@@ -56,10 +56,12 @@ def load(server: Server, client: Client, arguments: list[bytes]) -> None:
         removed = server.users.replace(fresh)
         acl.update_clients(server)
         acl.close_clients(server, acl.clients_of(server, removed), client)
-        local.note_configured(server)
         client.reply.ok()
 
-    orders.change(server, client, run, lambda _: loaded)
+    if (change := orders.change(server, client, run, lambda _: loaded)) is None:
+        local.note_configured(server)
+    else:
+        change.loaded = loaded
 
 
 def save(server: Server, client: Client, arguments: list[bytes]) -> None:

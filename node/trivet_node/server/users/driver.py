@@ -9,6 +9,7 @@ from typing import Final
 from trivet_node.clients.client import CLOSING, IN_TRANSACTION, Client
 from trivet_node.cluster import messages, versions
 from trivet_node.command import CommandError
+from trivet_node.config.settings import Config
 from trivet_node.replication import member_messages
 from trivet_node.replication.member_messages import ASYNC, CONFLICT
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
@@ -29,16 +30,22 @@ def load(server: Server) -> None:
     if text := server.drivers.users.load():
         machine.restore(text)
     machine.follow_settings(orders.may_share(server))
-    options = [words_of(line) or [""] for line in config.user_options]
-    names = [words[1] for words in options if words[0].lower() == "user"]
-    if len(names) < len(options) and not config.aclfile and all(user[0] != "default" for user in config.users):
-        names.append("default")
-    keys = [lines.quoted(to_bytes(name)) for name in names]
-    machine.start(lines.lines_of(server.users), lines.digest(config.user_options), keys)
+    machine.start(lines.lines_of(server.users), _options(config))
     if machine.state.is_shared:
-        if local.put_into_effect(server, machine.effective()):
-            machine.note_effect()
+        local.put_into_effect(server, machine.effective())
         server.changes.report()
+
+
+def _options(config: Config) -> dict[str, str]:
+    """Return a digest of the command line's options for each user that they define."""
+    found = {}
+    for line in config.user_options:
+        name, *values = words_of(line) or [""]
+        if name.lower() == "user":
+            found[lines.quoted(to_bytes(values[0]))] = lines.digest([line])
+        elif not config.aclfile and all(user[0] != "default" for user in config.users):
+            found["default"] = lines.digest([line])
+    return found
 
 
 def receive(server: Server, sender: str, text: bytes) -> None:
@@ -76,10 +83,10 @@ def finish(server: Server) -> None:
 def _step(server: Server) -> None:
     machine, obstacle = server.shared_users, server.shared_users.obstacle
     was_behind, clients = machine.is_behind, _clients(server)
+    was_outdated = was_behind or not machine.state.is_shared
     outgoing = machine.step(_facts(server, clients), partial(lines.lines_of, server.users))
-    if machine.take_news() and local.put_into_effect(server, machine.effective(), checks_logins=was_behind):
+    if machine.take_news() and local.put_into_effect(server, machine.effective(), checks_logins=was_outdated):
         server.log.notice("The shared users have changed")
-        machine.note_effect()
     for peer, message in outgoing:
         _send(server, clients.get(peer), peer, message)
     local.save_state(server)

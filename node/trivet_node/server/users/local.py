@@ -13,7 +13,7 @@ from trivet_node.server.users import lines
 from trivet_node.server.users.lines import Lines
 from trivet_wire.acl import file, replies
 from trivet_wire.acl.selector import RuleError
-from trivet_wire.acl.users import User
+from trivet_wire.acl.users import User, Users
 from trivet_wire.config_text import to_bytes
 
 
@@ -76,10 +76,8 @@ def _end_save(server: Server, error: OSError | None) -> None:
 
 
 def end_command(server: Server) -> None:
-    """Call this when a command has changed the users. Raises CommandError, but the change stays in effect."""
-    if server.shared_users.state.is_shared:
-        server.shared_users.note_effect()
-    else:
+    """Call this when a command has changed the users. Shared ones are saved when they are decided."""
+    if not server.shared_users.state.is_shared:
         auto_save(server)
 
 
@@ -106,11 +104,19 @@ def write_acl_file(server: Server) -> str | None:
 
 def expect_configured(server: Server) -> None:
     """Call this before the users that are in effect are written to the node's files."""
-    if server.shared_users.state.is_shared and server.shared_users.expect_configured(lines.lines_of(server.users)):
+    if server.shared_users.state.is_shared and server.shared_users.expect_configured(_as_saved(server)):
         save_state_now(server)
 
 
 def note_configured(server: Server) -> None:
     """Call this when the node's files have the users that are in effect."""
-    server.shared_users.note_configured(lines.lines_of(server.users))
+    server.shared_users.note_configured(_as_saved(server))
     server.drivers.cron.tick_by(server.monotonic_ms)
+
+
+def _as_saved(server: Server) -> Lines:
+    """A configuration file turns the deleted users of its included files off."""
+    off = Users(server.users.catalog, allow_channels=server.users.allow_channels)
+    for name in server.config.included_users:
+        off.load(to_bytes(name), [b"off"])
+    return lines.lines_of(off) | lines.lines_of(server.users)

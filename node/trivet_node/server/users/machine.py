@@ -23,7 +23,9 @@ from typing import Final
 
 import attrs
 
-from trivet_node.server.users.lines import Edit, Lines, differing, digest, packed, patch, unpacked
+from trivet_node.server.users import edits
+from trivet_node.server.users.edits import Configured
+from trivet_node.server.users.lines import Edit, Lines, digest, packed, patch, unpacked
 from trivet_wire.json_messages import convert, fields_of, load_checked, with_checksum
 from trivet_wire.record import acceptor
 from trivet_wire.record.messages import (
@@ -61,14 +63,10 @@ class SavedUsers:
     deployment: str = ""
     vote: Vote = attrs.field(factory=Vote)
     is_shared: bool = False
-    # The users that the next start finds unless someone edits them; None if this node has never shared its users.
-    configured: tuple[str, ...] | None = None
-    # Further lines that are no edits, because the node was about to write them to its files.
-    expected: tuple[str, ...] = ()
+    # None if this node has never shared its users.
+    configured: Configured | None = None
     # It had no data when it became synchronous, so it is no node of an earlier release.
     began_empty: bool = False
-    # A digest of the command line's options about users.
-    options: str = ""
 
 
 @attrs.frozen
@@ -110,6 +108,9 @@ class Change:
     version: int = 0
     outcome: Outcome = Outcome.OPEN
     client_id: int | None = None
+    # It was declared, or is an ACL LOAD of these users.
+    is_declared: bool = False
+    loaded: Lines | None = None
 
 
 @attrs.define
@@ -138,8 +139,8 @@ class SharedUsers:
         # The time of the next step, apart from those after a change of the node.
         self.due_ms: int | None = None
         self.seen_changes = -1
-        # The users in effect have changed, and `aclfile-auto-save` has not saved them yet.
-        self._is_auto_save_due = False
+        # The version for which `aclfile-auto-save` has last been due.
+        self._auto_saved: Record | None = None
         # What effective() has depended on when the caller last applied it.
         self._applied: object = None
         self._in_effect: Record | None = None
@@ -149,9 +150,8 @@ class SharedUsers:
         self._proposed: tuple[Record, list[Change]] | None = None
         self._peers: dict[str, _Peer] = {}
         self._learned_ms = self._renew_at_ms = 0
-        # What the next start would find, and the digest of the options of this one.
-        self._configured: tuple[str, ...] = ()
-        self._options = ""
+        # It becomes a part of the state when all edits that it has are decided.
+        self._configured = Configured(())
         # While the users are not shared: what they are compared with to find changes.
         self._reference: Lines | None = None
         self._has_own_data = False
@@ -159,17 +159,17 @@ class SharedUsers:
     def restore(self, text: str) -> None:
         """Go on from the file. Raises ValueError."""
         saved = convert(load_checked(text), SavedUsers)
-        check(saved)
+        check(saved.vote)
         self.state = self._saved = saved
         self._proposer.reset(saved.vote.decided)
 
-    def start(self, configured: Lines, options: str, set_by_options: Collection[str]) -> None:
-        """Take the users of the files and options. The options hide what the files say about some of them."""
-        saved, self._configured, self._options = self.state, packed(configured), options
-        if saved.configured is None:
+    def start(self, configured: Lines, options: dict[str, str]) -> None:
+        """Take the users of the files and options. `options` is as in Configured."""
+        saved, decided = self.state, self.decided()
+        self._configured = Configured(packed(configured), packed(configured), options=options)
+        if saved.configured is None or decided is None:
             return
-        hidden = {name: configured[name] if options == saved.options else "" for name in set_by_options}
-        self._reference = unpacked(saved.configured) | unpacked(set(saved.expected) & set(self._configured)) | hidden
+        self._reference, self._configured = edits.after_start(saved.configured, self._configured, decided.users)
         if saved.is_shared:
             self._share(configured)
             self.is_behind = True
@@ -195,14 +195,18 @@ class SharedUsers:
         Otherwise, after a crash, the next start would take these users for an edit, and bring revoked ones back.
         """
         saved = self._saved
-        known = {*(saved.configured or ()), *(() if saved.vote.decided is None else saved.vote.decided.users)}
-        unknown = tuple(line for line in packed(lines) if line not in known) if self.state.is_shared else ()
-        self.state = attrs.evolve(self.state, expected=unknown or self.state.expected)
+        known = {*(saved.configured.saved if saved.configured else ()), *users_of(saved.vote.decided)}
+        unknown = tuple(line for line in packed(lines) if line not in known)
+        self._remember(unknown)
         return bool(unknown)
+
+    def _remember(self, lines: tuple[str, ...]) -> None:
+        if lines and self.state.configured is not None:
+            self.state = attrs.evolve(self.state, configured=attrs.evolve(self.state.configured, known=lines))
 
     def note_configured(self, lines: Lines) -> None:
         """The files have these users now."""
-        self._configured, self.due_ms = packed(lines), 0
+        self._configured, self.due_ms = attrs.evolve(self._configured, saved=packed(lines)), 0
 
     def forget(self) -> None:
         """Leave the deployment. The users in effect stay."""
@@ -223,14 +227,13 @@ class SharedUsers:
         self._in_effect = self.decided() if self.state.is_shared else None
         return self._applied not in (None, before)
 
-    def note_effect(self) -> None:
-        self._is_auto_save_due = True
-
     def take_auto_save(self) -> bool:
         """Return whether to save the users in the node's other files now. This file has them then."""
-        is_due = self._is_auto_save_due and self.is_saved() and not self.open_changes()
-        self._is_auto_save_due &= not is_due
-        return is_due
+        decided = self.decided()
+        if not (self.state.is_shared and self.is_saved()) or self.open_changes() or decided == self._auto_saved:
+            return False
+        self._auto_saved = decided
+        return users_of(decided) != self._configured.saved
 
     def has_heard(self, peer: str) -> bool:
         return peer in self._peers and (self._peers[peer].request or self._peers[peer].report) is not None
@@ -257,11 +260,11 @@ class SharedUsers:
         latest = max(version_of(each) for each in (known, *(peer.decided for peer in self._peers.values())))
         version = latest + self._random.randrange(_DECLARED, 2 * _DECLARED)
         self._stop_sharing()
-        self._learn(Record(known.id, version, Member(self._run_id, ""), (), (), packed(lines)), now_ms)
+        self._learn(Record(known.id, version, Member(self._run_id, ""), (), self._facts.voters, packed(lines)), now_ms)
         self._reference = None
         self._share(lines)
         change = self.add(patch({}), "", now_ms)
-        change.version = version
+        change.version, change.is_declared = version, True
         return change
 
     def receive(self, sender: str, message: UsersMessage, now_ms: int) -> None:
@@ -270,7 +273,8 @@ class SharedUsers:
         if request is not None:
             peer.request, peer.decided = request, request.decided
             self._vote(request, now_ms)
-        if report is not None:
+        # A sentinel may still report on the record of this node's former deployment.
+        if report is not None and (is_node(report.voter) or _is_same_record(report.vote.decided, self.decided())):
             peer.report, peer.decided, peer.digests = report, report.vote.decided, message.digests
             self._count(report, now_ms)
 
@@ -289,7 +293,7 @@ class SharedUsers:
         if self.decided() is not None:
             self.state = attrs.evolve(self.state, deployment=facts.deployment)
         if self.state.is_shared and all(change.timeout_at_ms is not None for change in self.open_changes()):
-            self.state = attrs.evolve(self.state, configured=self._configured, options=self._options, expected=())
+            self.state = attrs.evolve(self.state, configured=self._configured)
         return messages + self._ask() + self._answer(own_users)
 
     def begin_save(self, now_ms: int) -> str | None:
@@ -320,6 +324,8 @@ class SharedUsers:
                 peer.asked_ms = None
             for change in self._proposed[1] if self._proposed and self._proposed[0] == record else ():
                 change.version = record.version
+                if change.loaded is not None:
+                    self.note_configured(change.loaded)
             self._proposed, self.due_ms = None, 0
 
     def _vote(self, request: Request, now_ms: int) -> None:
@@ -365,10 +371,11 @@ class SharedUsers:
         self.obstacle = "the nodes have different users"
 
     def _first(self, lines: Lines) -> Record:
-        """All primaries make the same record, so it names no voters."""
-        users = packed(lines)
+        """All primaries must make the same record. So it names no nodes as voters, because these differ by shard."""
+        facts, users = self._facts, packed(lines)
+        voters = () if any(map(is_node, facts.voters)) else facts.voters
         return Record(
-            digest([self._facts.cluster_id or self._facts.deployment, *users]), 1, Member("", ""), (), (), users
+            digest([facts.cluster_id or facts.deployment, *voters, *users]), 1, Member("", ""), (), voters, users
         )
 
     def _may_join(self, own: Lines) -> bool:
@@ -384,14 +391,15 @@ class SharedUsers:
 
     def _share(self, own: Lines) -> None:
         """Begin to share the users, and propose what has changed here meanwhile."""
-        names = differing(self._reference or own, own) & differing(self._after([]), own)
-        if names:
-            self.changes.append(Change(patch({one: own[one] for one in names & own.keys()}, names - own.keys())))
+        if self._reference is not None and self._reference != own:
+            self.changes.append(Change(edits.between(self._reference, own)))
         self.state, self._reference = attrs.evolve(self.state, is_shared=True), None
 
     def _keep_own_users(self) -> None:
         if self.state.is_shared:
-            self._reference = self._after([]) if self._in_effect is None else unpacked(self._in_effect.users)
+            in_effect = users_of(self._in_effect or self.decided())
+            self._reference = unpacked(in_effect)
+            self._remember(in_effect)
         elif self.state.configured is None:
             self._reference = None
         self._stop_sharing()
@@ -422,7 +430,7 @@ class SharedUsers:
     def _end_changes(self) -> None:
         now_ms = self._facts.now_ms
         for change in self.changes:
-            if change.version and self._is_confirmed():
+            if change.version and self._is_confirmed(change):
                 change.outcome = Outcome.DONE
             elif change.timeout_at_ms is not None and now_ms >= change.timeout_at_ms + _SPREAD_MS * bool(
                 change.version
@@ -436,12 +444,12 @@ class SharedUsers:
             self._proposed = None
         self.changes = [change for change in self.changes if change.outcome is Outcome.OPEN]
 
-    def _is_confirmed(self) -> bool:
+    def _is_confirmed(self, change: Change) -> bool:
         decided = self.decided()
         assert decided is not None
         reports = [Report(self._facts.name, self._saved.vote), *(peer.report for peer in self._peers.values())]
         names = [report.voter for report in reports if report is not None and report.vote.decided == decided]
-        is_kept = is_majority(decided, names) if decided.voters else self.is_saved()
+        is_kept = self.is_saved() if change.is_declared else is_majority(decided, names)
         return is_kept and (self.is_saved() or bool(self.save_error)) and self._has_spread(_SPREAD_MS)
 
     def _has_spread(self, patience_ms: int) -> bool:
@@ -529,3 +537,11 @@ def _replaces(record: Record, known: Record) -> bool:
     if record.id == known.id or max(record.version, known.version) >= _DECLARED:
         return record.version > known.version
     return record.users == known.users and record.id < known.id
+
+
+def _is_same_record(record: Record | None, known: Record | None) -> bool:
+    return record is not None and known is not None and record.id == known.id
+
+
+def users_of(record: Record | None) -> tuple[str, ...]:
+    return () if record is None else record.users

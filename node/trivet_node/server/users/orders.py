@@ -47,15 +47,16 @@ def may_share(server: Server) -> bool:
     return server.config.acl_shared and server.config.replication_mode != "async" and not sync_conflict(server.config)
 
 
-def change(server: Server, client: Client, run: Callable[[], object], edit: Edit, command: str = "") -> None:
+def change(server: Server, client: Client, run: Callable[[], object], edit: Edit, command: str = "") -> Change | None:
     """Call `run`, which changes this node's users and replies, and share `edit`. Raises CommandError.
 
-    If `command` names the latest change, a program sends it to one node after the other, and it is not run again.
+    Return None if the users are not shared. If `command` names the latest change, a program sends it to one node after
+    the other, and it is not run again.
     """
     machine, size = server.shared_users, len(client.reply)
     if not machine.state.is_shared:
         run()
-        return
+        return None
     _require_voters(server, client)
     before, after = (sum(map(len, lines.packed(each))) for each in (machine.effective(), edit(machine.effective())))
     if after > max(before, SIZE_MAX_BYTES):
@@ -64,8 +65,10 @@ def change(server: Server, client: Client, run: Callable[[], object], edit: Edit
         client.reply.ok()
     else:
         run()
-    machine.add(edit, command, facts.now_ms(server)).client_id = client.id
+    added = machine.add(edit, command, facts.now_ms(server))
+    added.client_id = client.id
     hold(server, client, size)
+    return added
 
 
 def _require_voters(server: Server, client: Client) -> None:
