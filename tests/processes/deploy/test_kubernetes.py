@@ -3,6 +3,7 @@
 tests/kubernetes runs them on real kubelets.
 """
 
+import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -121,9 +122,13 @@ def test_the_nodes_form_a_cluster_that_stays_ready_without_one_shard(tmp_path: P
     trivet.get_command(None, form["args"][0]).make_context("form", form["args"][1:]).close()
 
     command, _, *options = ["localhost" if text == announced else text for text in node["args"]]
-    program = [*TRIVET, command, str(ROOT / "deploy/image/node.conf")]
     with ExitStack() as stack:
-        servers = [stack.enter_context(start_server(program, tmp_path, *options, port=port)) for port in ports]
+        servers = []
+        for port in ports:
+            # `trivet form` lets each node rewrite its file.
+            file = shutil.copy(ROOT / "deploy/image/node.conf", tmp_path / f"{port}.conf")
+            program = [*TRIVET, command, str(file)]
+            servers.append(stack.enter_context(start_server(program, tmp_path, *options, port=port)))
         assert not is_ready(ports[0])
         arguments = ["form", *(f"localhost:{port}" for port in ports)]
         done = subprocess.run([*TRIVET, *arguments], capture_output=True, text=True, check=False, timeout=60)
