@@ -46,9 +46,13 @@ def test_a_backup_and_a_restore_pass_through_the_proxy(site: Site, tmp_path: Pat
     site.create("--no-cluster", "--proxy")
     proxy, value = site.plan.proxies[0].address, os.urandom(3_000_000)
     site.call(proxy, "MSET", "large", value, "small", 1)
+    site.call(proxy, "ACL", "SETUSER", "shop", "on", ">word")
     assert "Saved 2 keys" in site.trivet("backup", proxy, tmp_path / "backup")
     site.call(proxy, "FLUSHALL")
-    site.trivet("restore", tmp_path / "backup", proxy)
+    site.call(proxy, "ACL", "DELUSER", "shop")
+    assert "lacks these users of the backup: shop." in site.trivet("restore", tmp_path / "backup", proxy)
+    assert "Created these users: shop." in site.trivet("restore", "--only-users", tmp_path / "backup", proxy)
+    assert all(site.call(node.address, "ACL", "USERS") == [b"default", b"shop"] for node in site.plan.nodes)
     assert site.call(proxy, "MGET", "large", "small") == [value, b"1"]
     site.call(proxy, "ACL", "SETUSER", "default", "-psync")
     assert "NOPERM" in site.trivet("backup", proxy, tmp_path / "refused", status=1)
@@ -73,6 +77,7 @@ def test_a_primary_that_waits_for_its_sentinels_is_saved(site: Site, tmp_path: P
         output = site.trivet("backup", server.address, tmp_path / server.name, "--timeout", 0)
         assert "Saved 2 keys" in output
         assert f"Warning: {server.address} serves no keys" in output
+        assert (tmp_path / server.name / "users.acl").exists()
     after = info_of(site, primary)
     assert [name for name in ("master_replid", "master_repl_offset", "sync_state") if before[name] != after[name]] == []
     restart(site, replica, *site.plan.sentinels)

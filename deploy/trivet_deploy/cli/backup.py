@@ -17,16 +17,24 @@ import trio
 from click.core import ParameterSource
 from rich.filesize import decimal
 
+from trivet_client import Options
+from trivet_deploy.admin.backup import users
 from trivet_deploy.admin.backup.contents import WILDCARD, Choice, Contents, Existing, verify
 from trivet_deploy.admin.backup.layout import Servers
+from trivet_deploy.admin.backup.manifest import read_users
 from trivet_deploy.admin.backup.outcomes import Outcomes, State
-from trivet_deploy.admin.backup.reporting import BackupError, Reporter, Tally
+from trivet_deploy.admin.backup.reporting import BackupError, Reporter, Tally, errors_of
 from trivet_deploy.admin.backup.restoring import Restore, Restored, verify_sources
 from trivet_deploy.admin.backup.saving import back_up
+from trivet_deploy.admin.monitoring.servers import find_nodes
+from trivet_deploy.admin.queries.connection import SERVER_ERRORS, ConnectionPool, describe
+from trivet_deploy.admin.queries.sampling import ask_info
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
+from trivet_deploy.cli.monitor_options import Target, behind_proxy, target_at
 from trivet_deploy.cli.progress import run_blocking, shown_progress
 from trivet_deploy.signals import until_signal
 from trivet_deploy.tables import echo
+from trivet_wire.addresses import Address
 from trivet_wire.failures import unwrap_group
 
 if TYPE_CHECKING:
@@ -34,6 +42,8 @@ if TYPE_CHECKING:
 
 # The exit status of shells after SIGINT.
 _INTERRUPTED: Final = 130
+# A change of shared users can take three seconds.
+_USERS_TIMEOUT_S: Final = 10.0
 _PATTERN_MAX_BYTES: Final = 256
 # It means the same in a regular expression and in a pattern of KEYS.
 _UNPRINTABLE: Final = b"[^ -~]"
@@ -58,7 +68,7 @@ _timeout_option: Final = click.option(
 @_timeout_option
 @connection_options
 def backup(*, address: str, folder: Path, consistent: bool, timeout: float, **connection: Any) -> None:
-    """Save all data of a cluster or of a single server in the new FOLDER.
+    """Save all data and users of a cluster or of a single server in the new FOLDER.
 
     ADDRESS is HOST:PORT of any node.
     """
@@ -91,6 +101,7 @@ def backup(*, address: str, folder: Path, consistent: bool, timeout: float, **co
 )
 @click.option("--flush", is_flag=True, help="Delete all keys and functions of the target first.")
 @click.option("--replace", is_flag=True, help="Overwrite the keys and functions that the backup has. Keep the others.")
+@click.option("--only-users", is_flag=True, help="Create the users of the backup that the target lacks. Write no data.")
 @click.option("--ignore-limits", is_flag=True, help="Begin even if the data may be too large for the target.")
 @click.option("--dry-run", is_flag=True, help="Make all checks, and show what would change.")
 @_timeout_option
@@ -107,6 +118,7 @@ def restore(
     all_deletes: bool,
     flush: bool,
     replace: bool,
+    only_users: bool,
     ignore_limits: bool,
     dry_run: bool,
     timeout: float,
@@ -123,6 +135,11 @@ def restore(
     """
     if not sources and until is None:
         raise click.UsageError("give SOURCE and ADDRESS")
+    if only_users:
+        if until or match or db or prefix or missing or all_deletes or flush or replace or ignore_limits:
+            raise click.UsageError("--only-users writes no data, so it excludes the options for data")
+        _restore_users(sources, address_of(address), client_options(**connection), is_dry_run=dry_run)
+        return
     if flush + replace + missing > 1:
         raise click.UsageError("give only one of --flush, --replace and --missing")
     if all_deletes and not (missing and until):
@@ -163,7 +180,21 @@ class _RestoreCommand:
     _is_half_done: bool = attrs.field(default=False, init=False)
 
     async def from_files(self, sources: tuple[Path, ...], servers: Servers, reporter: Reporter) -> str:
-        return await self._write(await verify_sources(sources, reporter, self.choice), None, servers, reporter)
+        result = await self._write(await verify_sources(sources, reporter, self.choice), None, servers, reporter)
+        return "\n".join([result, *await self._missing_users(sources[0], servers)]) if sources[0].is_dir() else result
+
+    async def _missing_users(self, directory: Path, servers: Servers) -> list[str]:
+        try:
+            missing = await users.missing_on_primaries(servers, read_users(directory) or {})
+        except (BackupError, OSError) as error:
+            return [f"Warning: the users of the backup were not compared with those of the target: {error}"]
+        if not missing:
+            return []
+        return [
+            f"The target lacks these users of the backup: {users.listed(missing)}.",
+            "This creates them, with their rights and passwords of that time:",
+            f"    trivet restore --only-users {self.places}",
+        ]
 
     async def from_history(
         self, sources: tuple[Path, ...], until: "Until", servers: Servers, reporter: Reporter
@@ -222,6 +253,49 @@ class _RestoreCommand:
         words += [word for each in choice.patterns for word in ("--match", os.fsdecode(each))]
         yield f"A queue may lack its jobs, and a counter may repeat numbers. This restores {subject} as {prefix}NAME:"
         yield f"    trivet restore {shlex.join(words)} {self.places}"
+
+
+def _restore_users(sources: tuple[Path, ...], address: Address, options: Options, *, is_dry_run: bool) -> None:
+    if len(sources) != 1 or not sources[0].is_dir():
+        raise click.UsageError("--only-users needs one folder of `trivet backup`")
+    target = behind_proxy(target_at(address, options))
+
+    async def work(_: Servers, reporter: Reporter) -> str:
+        if (saved := read_users(sources[0])) is None:
+            raise BackupError(f"{sources[0]} has no users: it is older than Trivet 0.12, or ACL LIST had failed")
+        async with ConnectionPool(attrs.evolve(target.options, protocol=2), _USERS_TIMEOUT_S) as pool:
+            nodes = [pool.get(each) for each in await _nodes_for_users(target, pool)]
+            done = await users.bring_back(nodes, saved, reporter, is_dry_run=is_dry_run)
+        if done.differing:
+            reporter.notify(
+                f"Warning: some nodes lack the users {users.listed(done.differing)}. Others have them with other rules "
+                "than the backup, so they stay as they are. `trivet cluster check` names the nodes."
+            )
+        verb = "Would create" if is_dry_run else "Created"
+        result = f"{verb} these users: {users.listed(done.created)}." if done.created else f"{verb} no user."
+        if done.failures:
+            for line in (result, *done.failures):
+                reporter.notify(line)
+            raise BackupError("some nodes may still lack users. Remove the cause, and run the command again")
+        return result
+
+    _run(work, Servers(address, options))
+
+
+async def _nodes_for_users(target: Target, pool: ConnectionPool) -> list[Address]:
+    for proxy in target.proxies[:1]:
+        # Often only the proxy has a published port.
+        with errors_of(proxy):
+            if (await ask_info(pool.get(proxy), "server")).info.get("acl_shared") == "1":
+                return [proxy]
+    entry, *sentinels = target.entries
+    try:
+        nodes = await find_nodes(entry, attrs.evolve(target.options, protocol=2), sentinels)
+    except SERVER_ERRORS as error:
+        raise BackupError(f"{entry}: {describe(error)}") from error
+    if nodes is None:
+        raise BackupError(f"{entry} is a sentinel; give the address of a node")
+    return nodes
 
 
 def _pattern_for(key: bytes) -> bytes:

@@ -3,6 +3,7 @@
 saving.py        takes a snapshot of each primary while no slot changes its owner
 restoring.py     verifies files, and writes their keys to the present owners
 definitions.py   restores functions and search indexes
+users.py         saves the users, and creates those that a target lacks
 preview.py       what a restore would change
 capacity.py      whether the files fit into the limits of the target
 rights.py        whether the user may send the requests of a restore

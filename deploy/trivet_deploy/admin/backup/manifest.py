@@ -1,6 +1,8 @@
 """The manifest of a backup. It is written last, so a directory without one is not a complete backup."""
 
+import hashlib
 import json
+import os
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
@@ -8,21 +10,51 @@ from typing import Any, Final
 from trivet_deploy.admin.backup.contents import EVERYTHING, Choice, Contents, verify
 from trivet_deploy.admin.backup.layout import has_each_slot_once
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter
+from trivet_deploy.admin.backup.users import Users, users_in
 from trivet_node.cluster.slots import format_slots, parse_slots
 from trivet_wire.process.files import replace_file
 
 MANIFEST: Final = "manifest.json"
+# Earlier releases ignore the field `users`, so it needs no new format.
 _FORMAT: Final = 1
+_USERS_FILE: Final = "users.acl"
+_ONLY_OWNER: Final = 0o600
 
 
-def write_manifest(directory: Path, shards: list[Contents], taken_at: datetime, is_consistent: bool) -> None:
-    document = {
+def write_manifest(
+    directory: Path, shards: list[Contents], users: Users | None, taken_at: datetime, is_consistent: bool
+) -> None:
+    """Write the file of the users, unless they are None, and then the manifest."""
+    document: dict[str, Any] = {
         "format": _FORMAT,
         "taken_at": taken_at.isoformat(timespec="seconds"),
         "consistent": is_consistent,
         "shards": [_entry(contents) for contents in shards],
     }
+    if users is not None:
+        text = b"".join(users[name] + b"\n" for name in sorted(users))
+        (directory / _USERS_FILE).touch(_ONLY_OWNER)
+        with (directory / _USERS_FILE).open("wb") as file:
+            file.write(text)
+            file.flush()
+            os.fsync(file.fileno())
+        document["users"] = {"file": _USERS_FILE, "sha256": hashlib.sha256(text).hexdigest()}
     replace_file(directory / MANIFEST, [json.dumps(document, indent=2).encode(), b"\n"])
+
+
+def read_users(directory: Path) -> Users | None:
+    """Return the verified users of a backup, or None if it has none. Raises BackupError and OSError."""
+    path = directory / MANIFEST
+    try:
+        if (entry := json.loads(path.read_bytes()).get("users")) is None:
+            return None
+        file = directory / Path(entry["file"]).name
+        text = file.read_bytes()
+        if hashlib.sha256(text).hexdigest() != entry["sha256"]:
+            raise BackupError(f"{file} differs from {MANIFEST} in: sha256")
+        return users_in(text.split(b"\n")[:-1])
+    except (ValueError, LookupError, TypeError, AttributeError) as error:
+        raise BackupError(f"{path} is damaged: {type(error).__name__}: {error}") from error
 
 
 async def verify_backup(directory: Path, reporter: Reporter, choice: Choice = EVERYTHING) -> list[Contents]:

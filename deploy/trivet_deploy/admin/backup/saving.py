@@ -1,10 +1,10 @@
 """Takes a backup.
 
-1. Read the layout: each slot has one owner, and none is half moved.
+1. Read the layout: each slot has one owner, and none is half moved. Read the users.
 2. Let each primary take a snapshot.
 3. Read the layout again. If it is the same, each snapshot has all keys of its slots. Otherwise start again.
 4. Receive the rest of the snapshots. Slots may move from now on.
-5. Verify the files, and write the manifest.
+5. Verify the files, and write the users and the manifest.
 
 So that all files show one moment, the writes of all primaries pause during steps 2 and 3. One shard needs no pause.
 """
@@ -25,6 +25,7 @@ from trivet_deploy.admin.backup.layout import Primary, Servers, open_for_transfe
 from trivet_deploy.admin.backup.manifest import write_manifest
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError, errors_of
 from trivet_deploy.admin.backup.snapshots import Download
+from trivet_deploy.admin.backup.users import Users, collect
 from trivet_deploy.model.info import is_waiting, sync_problem
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Connection, encode_request
@@ -63,7 +64,9 @@ async def back_up(
                     f"{contents.path} also has {contents.foreign_keys:,} keys of slots that its node does not own. "
                     "Clients do not see them, and a restore of the backup leaves them out."
                 )
-        write_manifest(directory, shards, copier.taken_at, consistent or len(shards) == 1)
+        for warning in copier.warnings:
+            reporter.notify(warning)
+        write_manifest(directory, shards, copier.users, copier.taken_at, consistent or len(shards) == 1)
     return shards
 
 
@@ -99,6 +102,8 @@ class _Copier:
         self.taken_at = datetime.now(UTC)
         # The primaries that have served no keys in the latest attempt.
         self.waiting: list[Primary] = []
+        self.users: Users | None = None
+        self.warnings: list[str] = []
         self._servers = servers
         self._directory = directory
         self._reporter = reporter
@@ -114,6 +119,7 @@ class _Copier:
             # On a new host, the first node starts as an empty primary, and other new nodes follow it.
             elif node.slots and not node.key_counts() and (problem := sync_problem(node.info)):
                 raise TemporaryError(f"{node.address} is empty, and has not joined its shard yet ({problem})")
+        self.users, self.warnings = await collect(self._servers, layout)
         self._reporter.begin("Copying", None)
         pauses = self._consistent and sum(bool(primary.slots) for primary in layout) > 1
         pause = self._writes_paused(layout) if pauses else contextlib.nullcontext(layout)

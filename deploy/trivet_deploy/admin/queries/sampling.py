@@ -172,11 +172,11 @@ async def _ask_node_fully(server: ServerConnection) -> NodeSample:
         durations={} if isinstance(latency, ErrorReply) else _durations(latency),
         settings={} if isinstance(settings, ErrorReply) else pairs(settings),
         has_open_bus=bool(known) and not isinstance(access, ErrorReply) and _has_open_bus(as_dict(access)),
-        users={} if isinstance(users, ErrorReply) else dict(map(_user_digest, users)),
+        users={} if isinstance(users, ErrorReply) else dict(map(user_digest, users)),
     )
 
 
-def _user_digest(line: bytes) -> tuple[str, str]:
+def user_digest(line: bytes) -> tuple[str, str]:
     """Return the name in a line of ACL LIST, and a digest that ignores the order of passwords and patterns."""
     own, *selectors = line.split(b" (")
     _, name, *rules = own.split(b" ")
