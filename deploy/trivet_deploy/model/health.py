@@ -27,6 +27,7 @@ from trivet_deploy.model.info import (
     expiring,
     has_node_voters,
     is_active,
+    is_waiting,
     member_count,
     set_aside_warnings,
     sync_state,
@@ -505,7 +506,7 @@ def lag(sample: FleetSample) -> Iterator[str]:
 
 def waiting(sample: FleetSample) -> Iterator[str]:
     for node in sample.owners:
-        if node.info.get("sync_state") == "waiting":
+        if is_waiting(node.info):
             yield f"{node.address} serves no keys: {node.info.get('sync_reason')}"
 
 

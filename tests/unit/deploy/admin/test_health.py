@@ -114,6 +114,7 @@ FAULTS = [
     ("replaced-data", fleet(node(3, info={"replaced_files": "a-moved.rdb b-loaded.rdb"})), "started with, in b-loaded"),
     ("replaced-data", fleet(node(3, info={"replaced_file_error": "No space"})), "aside: No space"),
     ("sync-waiting", fleet(node(0, info={"sync_state": "waiting", "sync_reason": "for b:3"})), "no keys: for b:3"),
+    ("sync-waiting", fleet(node(0, info={"sync_state": "promoting", "sync_reason": "a vote"})), "no keys: a vote"),
     ("sync-starting", fleet(node(0, info={"sync_state": "starting", "sync_reason": "why"})), "on a:0: why"),
     ("one-copy", fleet(node(0, info=ACTIVE | {"sync_members": "1"})), "only a:0"),
     ("no-member", fleet(node(0, info=ACTIVE)), "b:3 is no member"),
