@@ -10,6 +10,7 @@ x-environment: &environment
   TRIVET_HOST_ID: docker
   # Through these, `trivet status` finds all servers, also in a container that has none.
   TRIVET_SERVERS: proxy:6379 node-1:6379 node-2:6379
+  TRIVET_PROXIES: proxy:6379
   TRIVET_BIND: ${TRIVET_BIND:-}
   TRIVET_PASSWORD: ${TRIVET_PASSWORD:-}
   TRIVET_SETTINGS: ${TRIVET_SETTINGS:-}

@@ -38,8 +38,6 @@ _USER: Final = "trivet"
 _CHOWN: Final = ("/usr/bin/chown", "-fhR", f"{_USER}:", "/data")
 _OFFICIAL_SERVERS: Final = ("redis-server", "redis-sentinel", "valkey-server", "valkey-sentinel")
 _OTHER_PASSWORDS: Final = ("REDIS_PASSWORD", "VALKEY_PASSWORD")
-# The servers of `faults` last as long as this script. Tools wait for its line, which is that of Redis.
-_IDLE: Final = 'trap "exit 0" TERM INT; echo "Ready to accept connections"; sleep infinity & wait'
 _INCLUDES_MAX: Final = 16
 _USUAL_UMASK: Final = 0o022
 
@@ -94,7 +92,7 @@ def _run(command: str, *arguments: str) -> int:
             raise SettingsError("faults needs a token: set TRIVET_FAULTS_TOKEN to a random word")
         options = ("--faults", "--faults-bind", "0.0.0.0", "--faults-port", "6999", "--port", "7000")
         shape = [*_shape_options(), "--password", _variable("TRIVET_PASSWORD")]
-        _execute("trivet", "run", *options, *shape, *arguments, "--", "sh", "-c", _IDLE)
+        _execute("trivet", "run", *options, *shape, *arguments, "--", "sh", "-c", container.FAULTS_SCRIPT)
     if command == "form":
         _check_further_options()
     from trivet_deploy.cli.group import is_command  # noqa: PLC0415 (servers do without click)

@@ -12,7 +12,7 @@ from trivet_client import Options
 from trivet_deploy.admin.queries.sampling import ask_if_proxy
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
 from trivet_deploy.cli.directory_options import cluster_options, errors_shown
-from trivet_deploy.cli.own_servers import is_in_container, own_servers
+from trivet_deploy.cli.own_servers import adopt_servers_of_faults, is_in_container, own_proxies, own_servers
 from trivet_deploy.model.health import RULES
 from trivet_deploy.model.info import primary_of, sentinels_of
 from trivet_deploy.network import LOOPBACK
@@ -55,7 +55,7 @@ def choose_target(*, server: str | None, port: int | None, folder: Path | None, 
     `connection` are the arguments of client_options(). Raises ClickException.
     """
     if server is None and means_container(port, folder):
-        return behind_proxy(Target(tuple(own_servers()), client_options(**connection)))
+        return behind_proxy(Target(tuple(own_servers()), client_options(**connection), own_proxies()))
     if server is None:
         cluster = find_cluster(port, folder, connection["tls"])
         plan = cluster.state.plan
@@ -64,9 +64,13 @@ def choose_target(*, server: str | None, port: int | None, folder: Path | None, 
 
 
 def means_container(port: int | None, folder: Path | None) -> bool:
-    """Return whether a command without an address means the servers of this container, and none of the launcher."""
+    """Return whether a command without an address means the servers of this container, and none of the launcher.
+
+    The servers of the image's `faults` count as the launcher's, and find_cluster() finds them afterwards.
+    """
     if port is not None or folder is not None or not is_in_container():
         return False
+    adopt_servers_of_faults()
     with errors_shown():
         return not temporary.is_inside() and not known_clusters()
 
@@ -77,7 +81,7 @@ def behind_proxy(target: Target) -> Target:
     if (proxy := trio.run(ask_if_proxy, first, target.options)) is None:
         return target
     named = filter(None, (primary_of(proxy.info), *sentinels_of(proxy.info)))
-    return Target((*map(address_of, named), *others), target.options, (first,))
+    return Target((*map(address_of, named), *others), target.options, tuple(dict.fromkeys((first, *target.proxies))))
 
 
 def target_at(address: Address, options: Options) -> Target:

@@ -31,6 +31,8 @@ Expand = Callable[[list[str]], list[str]]
 # The name under which the image's sentinels monitor.
 GROUP: Final = "trivet"
 USERS_FILE: Final = "/data/saved-users.acl"
+# The servers of `faults` last as long as this script. Tools wait for its line, which is that of Redis.
+FAULTS_SCRIPT: Final = 'trap "exit 0" TERM INT; echo "Ready to accept connections"; sleep infinity & wait'
 _LAST_START: Final = "# From outside at the last start: "
 # Among those digests, that of `requirepass`, wherever it was set.
 _IN_EFFECT: Final = "password in effect"

@@ -1,14 +1,20 @@
 """`trivet status` and `trivet cluster call` with nothing but the address of a server."""
 
 import json
-from contextlib import closing
+import os
+import signal
+import subprocess
+import sys
+from contextlib import closing, suppress
+from pathlib import Path
 
 import pytest
 
 from tests.operation.site import TIMEOUT_S, Site
 from tests.support.commands import run_trivet
-from tests.support.processes import HOST, free_port, wait_until
+from tests.support.processes import HOST, TRIVET, free_port, wait_until
 from trivet_deploy.cli import own_servers
+from trivet_deploy.model.container import FAULTS_SCRIPT
 
 pytestmark = pytest.mark.long
 
@@ -91,6 +97,11 @@ def test_a_primary_behind_a_proxy(site, tmp_path, monkeypatch):
         assert states(site, TRIVET_SERVERS="").items() >= all_ok((server, primary, replica)).items()
     assert trivet(site, "cluster", "check", "--ignore", "one-host", TRIVET_SERVERS="").returncode == 0
 
+    compose = {"TRIVET_SERVERS": f"{proxy.address} {primary.address}", "TRIVET_PROXIES": str(proxy.address)}
+    assert states(site, **compose) == all_ok(site.plan.servers)
+    site.trivet("kill", proxy.name)
+    assert states(site, **compose) == all_ok(site.plan.servers) | {proxy.port: "no answer"}
+
     for sentinel in site.plan.sentinels:
         site.trivet("kill", sentinel.name)
     assert states(site, primary.address)[0] == "none was found"
@@ -98,6 +109,29 @@ def test_a_primary_behind_a_proxy(site, tmp_path, monkeypatch):
     wait_until(lambda: site.call(primary.address, "ROLE")[2] == [], TIMEOUT_S, "the primary has lost its replica")
     done = trivet(site, "cluster", "call", primary.address, "CONFIG", "GET", "port")
     assert (done.returncode, f"{replica.address}: not reached" in done.stdout) == (1, True)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux, for /proc")
+def test_the_container_for_faults(site, tmp_path, monkeypatch):
+    monkeypatch.setattr(own_servers, "PROCESSES", processes := tmp_path / "proc")
+    processes.mkdir()
+    command = [*TRIVET, "run", "--faults", "--password", "other", "--", "sh", "-c", FAULTS_SCRIPT]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True) as owner:
+        try:
+            assert any("Ready to accept connections" in line for line in owner.stdout)
+            pids = [path.name for path in Path("/proc").glob("[0-9]*") if session_of(path.name) == owner.pid]
+            for pid in pids:
+                (processes / pid).symlink_to(f"/proc/{pid}")
+            assert list(states(site, TRIVET_SERVERS="").values()) == ["ok"]
+        finally:
+            # The script leaves its `sleep` to the end of the container.
+            os.killpg(owner.pid, signal.SIGTERM)
+
+
+def session_of(pid):
+    with suppress(OSError):
+        return os.getsid(int(pid))
+    return None
 
 
 def test_wrong_command_lines():
