@@ -63,14 +63,14 @@ def test_members():
             for voter in voters:
                 group.kill(voter.port)
             group.restart(replica.address.port)
-            with advised(entry, "no-member", "most sentinels run"):
+            with advised(entry, "no-member", "most voters run"):
                 group.restart(voters[0].port)
         group.kill(voters[0].port)
         for returning in (replica.address, voters[0]):
             group.kill(replica.address.port)
             with pytest.raises(TimeoutError):
                 primary.call("SET", "key", 0)
-            with advised(entry, "sync-waiting", "Start the missing member or sentinels"):
+            with advised(entry, "sync-waiting", "Start the missing member or voters"):
                 group.restart(returning.port)
             assert primary.call("SET", "key", 1) == b"OK"
 
