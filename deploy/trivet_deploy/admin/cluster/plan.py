@@ -113,26 +113,30 @@ class _Draft:
 
     def balance(self, receivers: Collection[str], precision: float) -> None:
         """Move pieces until all nodes are close to their shares, or no piece would help."""
-        while self.imbalance() > precision and self._move_piece(receivers):
+        while self.imbalance() > precision and self._move_pieces(receivers):
             pass
 
-    def _move_piece(self, receivers: Collection[str]) -> bool:
-        """Move one piece, from the node that has most too much, if possible. Return whether there was one."""
+    def _move_pieces(self, receivers: Collection[str]) -> bool:
+        """Move pieces between two nodes, from the one that has most too much, if possible. Return whether any moved."""
         by_excess = sorted(self._shares, key=self._excess)
         for source in reversed(by_excess):
             for target in by_excess:
-                amount = min(self._excess(source), -self._excess(target))
-                if amount <= 0:
-                    break
-                if target not in receivers:
-                    continue
-                pieces = list(self._pieces(source, amount))
-                if pieces:
-                    best = min(pieces, key=lambda piece: self._rank(piece, source, target, amount))
-                    for slot in range(best.first, best.last + 1):
-                        self._give(slot, target)
+                if target in receivers and self._settle(source, target):
                     return True
         return False
+
+    def _settle(self, source: str, target: str) -> bool:
+        """Move pieces until one of two nodes has its share. A remainder would need a move between two other nodes."""
+        has_moved = False
+        while (amount := min(self._excess(source), -self._excess(target))) > 0:
+            pieces = self._pieces(source, amount)
+            best = min(pieces, key=lambda piece: self._rank(piece, source, target, amount), default=None)
+            if best is None:
+                break
+            for slot in range(best.first, best.last + 1):
+                self._give(slot, target)
+            has_moved = True
+        return has_moved
 
     def _pieces(self, source: str, amount: float) -> Iterator[_Piece]:
         """Yield pieces of the source's ranges that cost up to about `amount`, but not nothing."""
