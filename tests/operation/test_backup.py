@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 import redis
 import trio
-from click.testing import CliRunner
 
+from tests.operation.backups import at, ports, trivet
 from tests.operation.site import TIMEOUT_S, contents, used_site
 from tests.support.certificates import Certificates
 from tests.support.clusters import kit_cluster
@@ -39,7 +39,6 @@ from trivet_deploy.admin.backup.layout import Primary, Servers
 from trivet_deploy.admin.backup.reporting import TemporaryError
 from trivet_deploy.admin.backup.snapshots import Download
 from trivet_deploy.cli import progress
-from trivet_deploy.cli.group import trivet as group
 from trivet_wire.reply_parsing import entry_fields, info_fields
 from trivet_wire.slots import key_slot
 
@@ -52,22 +51,6 @@ LATER_MS = 2**42
 Dataset = dict[object, object]
 Saved = tuple[Path, Dataset]
 Inject = Callable[[str, str, Callable[[], object]], None]
-
-
-def trivet(*arguments: object, status: int = 0) -> str:
-    result = CliRunner().invoke(group, list(map(str, arguments)), catch_exceptions=False)
-    assert result.exit_code == status, result.output
-    return result.output
-
-
-def ports(servers: LocalCluster | ServerProcess) -> list[int]:
-    if isinstance(servers, ServerProcess):
-        return [servers.port]
-    return [node.port for node in servers.nodes if node.role == "primary" and node.state == "running"]
-
-
-def at(servers: LocalCluster | ServerProcess) -> str:
-    return f"{HOST}:{ports(servers)[0]}"
 
 
 def fill(port: int, database: int, strings: int) -> None:

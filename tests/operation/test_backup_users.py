@@ -7,8 +7,8 @@ from contextlib import closing
 
 import pytest
 
+from tests.operation.backups import at, trivet
 from tests.operation.site import Site
-from tests.operation.test_backup import at, trivet
 from tests.support.processes import start_trivet_node
 
 pytestmark = pytest.mark.long

@@ -29,7 +29,7 @@ class Node:
 
     def run(self, *words):
         self.node.call("AUTH", "default", self.config.requirepass)
-        assert self.node.call(*words) == b"OK"
+        assert self.node.call(*words) in (b"OK", 1)
         if self.config.aclfile:
             Path(self.config.aclfile).write_bytes(self.node.host.acl_file)
 

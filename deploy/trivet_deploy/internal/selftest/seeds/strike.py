@@ -119,11 +119,23 @@ class Promise:
             if self._needs_all_members or (system.has_node_voters and not self._keeps_majorities(machine)):
                 return False
             left = {_data_id(node) for node in others if node.is_ready} - self._damaged
-            return all(members & left for members in self._possible_members(machine))
+            return not self._has_decided_alone(machine) and all(each & left for each in self._possible_members(machine))
         # A replica that is about to restart will have only the data of its files, which may be old.
         others = [node for node in others if node.host not in self.terminated]
         # Without sentinels, most primaries must be left to vote.
         return self.gone.isdisjoint(system.nodes) and any(map(self._conditions.can_lead, others))
+
+    def _has_decided_alone(self, node: SimulatedNode) -> bool:
+        """Return whether no other server has heard of a node's latest version. The only member needs no voters (V6)."""
+        system, record = self.system, node.server.synchronous.voting.decided() if node.has_run else None
+        votes = [vote for each in system.sentinels for vote in each.state.votes.values()]
+        votes += [
+            vote for each in system.nodes if each is not node and each.has_run for vote in votes_of(each).values()
+        ]
+        heard = [
+            one for vote in votes for one in (vote.decided, vote.accepted) if one and record and one.id == record.id
+        ]
+        return record is not None and all(one.version < record.version for one in heard)
 
     def must_wait_for(self, machine: Machine) -> bool:
         """Return whether a machine is a primary with the only current copy, and an operator could do without it."""
