@@ -7,12 +7,14 @@ import json
 import re
 import zlib
 from collections.abc import Collection
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 import attrs
 import msgspec
 
 _T = TypeVar("_T")
+# The metadata of a field that earlier releases leave out, wherever its class occurs.
+ADDED_LATER: Final = {"added_later": True}
 
 
 def load(text: str | bytes) -> dict[str, Any]:
@@ -50,7 +52,7 @@ def _checksum(fields: dict[str, Any], context: str) -> str:
 
 
 def convert(fields: object, kind: type[_T], optional: Collection[str] = ()) -> _T:
-    """Return `fields` as a `kind`. Unknown fields are ignored, and only the `optional` ones may be missing."""
+    """Return `fields` as a `kind`. Unknown fields are ignored. Only those `optional` or ADDED_LATER may be missing."""
     try:
         value = msgspec.convert(fields, kind)
     except msgspec.ValidationError as error:
@@ -68,5 +70,5 @@ def _check_complete(fields: Any, value: object, optional: Collection[str]) -> No
         for field in attrs.fields(kind):
             if field.name in fields:
                 _check_complete(fields[field.name], getattr(value, field.name), optional)
-            elif field.name not in optional:
+            elif field.name not in optional and field.metadata != ADDED_LATER:
                 raise ValueError(f"'{field.name}' is missing or not valid")

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, TypeVar
 
 import attrs
 
-from trivet_wire.json_messages import convert, load, load_checked, with_checksum
+from trivet_wire.json_messages import ADDED_LATER, convert, load, load_checked, with_checksum
 
 PUSH: Final = b"record"
 # It stands for PUSH, and on the bus for the shard's ID, if the message is about the users that nodes share.
@@ -28,7 +28,6 @@ _OPTIONAL: Final = (
     "member",
     "primary_silent_ms",
     "candidacy",
-    "users",
 )
 # The random part of a voter's name begins with this if the voter is a node.
 NODE_MARK: Final = "node"
@@ -57,7 +56,7 @@ class Record:
     members: tuple[Member, ...]
     voters: tuple[str, ...]
     # Only in the record of shared users, which has no members. Its `primary` names the proposer and the command.
-    users: tuple[str, ...] = ()
+    users: tuple[str, ...] = attrs.field(default=(), metadata=ADDED_LATER)
 
     def successor(self, primary: Member, members: tuple[Member, ...]) -> "Record":
         """Return the next version, with the same voters."""
