@@ -103,7 +103,7 @@ class UserChanges:
         ):
             async with self._machine.connection(node) as connection:
                 if await connection.call("AUTH", _USER, revocation.password) == b"OK":
-                    has_data = isinstance(await connection.call("DBSIZE"), int)
+                    has_data = isinstance(count := await connection.call("DBSIZE"), int) and count > 0
                     if has_data and not is_excused and not self._system.was_async:
                         raise BrokenRule(f"revoked password: {node} serves data for {revocation.password.decode()}")
         trying.remove(node)
