@@ -124,6 +124,9 @@ def compose(tmp_path):
 
 def test_the_first_password_comes_one_container_at_a_time(compose):
     compose.up("")
+    for node in compose.nodes:
+        # The first node that gets the password shares it with the others.
+        node.password = "new"
     for server in (*compose.nodes[::-1], *compose.sentinels):
         server.start("new")
         compose.wait_until_whole()
