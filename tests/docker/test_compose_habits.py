@@ -9,6 +9,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import threading
 import uuid
 
 import pytest
@@ -18,6 +19,7 @@ from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.manual import ROOT, examples
 from tests.support.processes import HOST, free_port, wait_until
 from tests.support.tools import COMPOSE_2, conda_program
+from trivet_client.sync import ClusterClient
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(900)]
 
@@ -135,6 +137,78 @@ def test_the_commands_of_ci_build_the_image_and_end_with_a_true_status(project, 
     project.start_for_impatient_form("node-1", "node-4")
     assert project.status("up -d ready") != 0
     assert "give-up-shard" in project.run("logs form")
+
+
+class Shop(threading.Thread):
+    """Increments counters on all shards, and logs in anew for each round, with its current `password`."""
+
+    def __init__(self, project, password):
+        super().__init__(daemon=True)
+        self.addresses = [f"{HOST}:{project.ports[f'NODE_{number}_PORT']}" for number in range(1, 7)]
+        self.password, self.rounds, self.errors, self.has_ended = password, 0, [], threading.Event()
+
+    def run(self):
+        while not self.has_ended.wait(0.2) and not self.errors:
+            try:
+                with ClusterClient(
+                    self.addresses, username="default", password=self.password, retry_timeout_s=60
+                ) as client:
+                    assert {client.incr(f"counter:{number}") for number in range(20)} == {self.rounds + 1}
+                self.rounds += 1
+            except Exception as error:
+                self.errors.append(error)
+
+    def wait_for_rounds(self):
+        wanted = self.rounds + 2
+        wait_until(lambda: self.rounds >= wanted or self.errors, PATIENCE_S, "the shop goes on")
+        assert self.errors == []
+
+
+def test_a_shop_gets_and_changes_its_password_under_load_and_with_a_node_down(project):
+    def password(step, new):
+        project.run(f"exec -T -e TRIVET_NEW_PASSWORD={new} node-1 trivet password {step}")
+        shop.wait_for_rounds()
+
+    def recreate(*services):
+        for service in services:
+            project.run(f"up --wait --no-deps --force-recreate {service}")
+            shop.wait_for_rounds()
+
+    project.run("up --wait")
+    shop = Shop(project, "first")
+    shop.start()
+    project.run("kill node-5")
+    password("set", "first")
+    project.set(TRIVET_PASSWORD="first", COMPOSE_PROFILES="more")
+    recreate("node-5", "node-1")
+
+    project.run("up -d --no-deps node-7 node-8")
+    for node, options in (("node-7", ""), ("node-8", "--replica")):
+        wait_until(lambda node=node: project.status(f"exec -T {node} redis-cli ping") == 0, PATIENCE_S, "it answers")
+        project.run(f"exec -T node-1 trivet cluster add-node {node}:6379 node-1:6379 {options} --yes")
+    project.lose_volumes("node-2")
+    project.run("up -d --no-deps node-2")
+    project.run("run --rm --no-deps form")
+
+    project.run("kill node-6")
+    password("set", "second")
+    shop.password = "second"
+    shop.wait_for_rounds()
+    password("drop-old", "second")
+    # Their variable still has the first password, or none.
+    project.run("start node-6")
+    project.run("restart sentinel-1")
+    project.set(TRIVET_PASSWORD="second", COMPOSE_PROFILES="more")
+    wait_until(lambda: project.ask("node-6", "auth", "second") == "OK", PATIENCE_S, "the node has caught up")
+    servers = (*NODES, "node-7", "node-8", *SENTINELS)
+    assert [server for server in servers if project.ask(server, "auth", "first") == "OK"] == []
+    recreate(*servers)
+    shop.has_ended.set()
+    shop.join()
+    assert shop.errors == []
+    for server in servers:
+        assert [project.ask(server, "auth", each) == "OK" for each in ("first", "second")] == [False, True]
+    assert "no problems" in project.run("exec -T node-1 trivet cluster check --ignore one-host")
 
 
 def change_the_password_while_running(project):

@@ -7,11 +7,14 @@ import pytest
 
 from tests.simulation.operating import KEY, configure, demand, logged_at, pipeline, run_until_info
 from tests.simulation.sync.stage import leads
+from trivet_deploy.admin.cluster.preparation import find_users_and_settings
 from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.internal.selftest.tools import Tools
 from trivet_deploy.servers.simulated_host.servers import NODE_FILE, NODE_PORT
 from trivet_node.server.users import edits
 from trivet_node.server.users.edits import Configured
 from trivet_node.server.users.lines import lines_of, packed, unpacked
+from trivet_wire.addresses import Address
 
 pytestmark = pytest.mark.long
 
@@ -431,6 +434,22 @@ def test_a_node_with_data_that_has_never_shared_its_users_keeps_them(simulate):
     assert logged_at(late, "the other nodes have different users")
     demand(system, primary, "ACL", "SHARE")
     assert accepting(system, "only-here", "word") == {False}
+
+
+def test_the_tools_copy_no_users_to_a_node_that_shares_them(simulate):
+    """Their copy could be older than a change that came meanwhile."""
+    system = sharing(simulate(CLUSTER))
+    primary, replica = system.shards[0]
+    system.world.cut([replica], system.servers)
+    demand(system, primary, "ACL", "SETUSER", "shop", "on", ">old")
+
+    async def compare():
+        async with Tools(system.operator).cluster(primary) as cluster:
+            new, member = (Address(node.address, NODE_PORT) for node in (replica, primary))
+            return await find_users_and_settings(cluster, new, member)
+
+    assert not accepts(replica, "shop", "old")
+    assert system.operator.complete(compare()).users == {}
 
 
 def test_a_node_does_not_start_with_a_damaged_file_of_users(simulate):

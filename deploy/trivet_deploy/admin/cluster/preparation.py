@@ -18,7 +18,7 @@ from attrs import field, frozen
 
 from trivet_deploy.admin.cluster import functions, server_secret
 from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
-from trivet_deploy.model.info import MODE_SETTING, is_mode_named
+from trivet_deploy.model.info import MODE_SETTING, is_mode_named, member_count
 from trivet_node.config.settings import SETTINGS
 from trivet_wire.acl.replies import CHANGE_IN_EFFECT
 from trivet_wire.addresses import Address
@@ -54,6 +54,14 @@ class _Node:
     address: Address
     settings: dict[str, bytes] = field(repr=False)
     users: dict[bytes, list[bytes]] = field(repr=False)
+    # The sections `server` and `replication`.
+    info: dict[str, str] = field(repr=False)
+
+    def gets_shared_users(self) -> bool:
+        """Return whether this node has joined a shard, and takes the users that other nodes share by itself."""
+        has_joined = self.info.get("role") == "slave" or member_count(self.info) > 0
+        may_share = self.settings.get("acl-shared") == self.get("appendonly") == b"yes"
+        return has_joined and may_share and self.get(MODE_SETTING) != b"async"
 
     def get(self, name: str) -> bytes:
         """Return a setting. A version that lacks it behaves as with the default."""
@@ -146,9 +154,10 @@ async def _ask(cluster: ClusterConnections, address: Address) -> _Node:
     settings = {name.decode(): value for name, value in as_dict(await server.call("CONFIG", "GET", "*")).items()}
     if (secret := await server_secret.ask_secret(server)) is not None:
         settings[SERVER_SECRET] = secret
-    if refusal := release_refusal(info_fields(await server.call("INFO", "server"))):
+    info = info_fields(await server.call("INFO", "server")) | info_fields(await server.call("INFO", "replication"))
+    if refusal := release_refusal(info):
         raise ClusterProblem(f"{address} {refusal}")
-    if not is_mode_named(info_fields(await server.call("INFO", "replication"))):
+    if not is_mode_named(info):
         # CONFIG GET shows the mode in effect, which no user has chosen.
         settings[MODE_SETTING] = b""
     try:
@@ -158,7 +167,7 @@ async def _ask(cluster: ClusterConnections, address: Address) -> _Node:
         lines = []
     # The rule `reset` adds `sanitize-payload`.
     words = [[word for word in line.split(b" ") if word != b"sanitize-payload"] for line in lines]
-    return _Node(address, settings, {name: rules for _, name, *rules in words})
+    return _Node(address, settings, {name: rules for _, name, *rules in words}, info)
 
 
 def _default(name: str) -> bytes:
@@ -238,7 +247,8 @@ def _missing_settings(cluster: ClusterConnections, member: _Node, new: _Node) ->
 
 
 def _missing_users(cluster: ClusterConnections, member: _Node, new: _Node) -> dict[bytes, list[bytes]]:
-    if not (member.users and new.users):
+    # A copy to such a node would be a change for all nodes, and could undo a later one.
+    if not (member.users and new.users) or (member.info.get("acl_shared") == "1" and new.gets_shared_users()):
         return {}
     for name in sorted(new.users.keys() - member.users.keys()):
         cluster.warn(f"{new.address} has the user {name.decode(errors='replace')}, whom {member.address} lacks")
