@@ -3,9 +3,10 @@
 import contextlib
 
 import pytest
+import redis
 
 from tests.operation.site import TIMEOUT_S, Site
-from tests.support.processes import call, wait_until
+from tests.support.processes import HOST, call, wait_until
 from trivet_deploy.testing.cluster import LocalCluster
 from trivet_wire.reply_parsing import info_fields
 
@@ -61,9 +62,28 @@ def test_a_user_that_is_created_through_the_proxy_logs_in_after_a_failover(site)
     wait_until_shared(site)
     proxy = site.plan.proxies[0]
     site.call(proxy.address, "ACL", "SETUSER", "worker", ">word", *RIGHTS)
+    with redis.Redis(HOST, proxy.port, password=PASSWORD) as client:
+        with pytest.raises(redis.ResponseError, match="cannot both write data and change shared users"):
+            client.pipeline().set("key", 1).acl_deluser("worker").execute()
+        assert client.get("key") is None
     site.trivet("kill", "--dir", site.folder, site.plan.nodes[0].name)
     wait_until(lambda: site.call(site.plan.nodes[1].address, "ROLE")[0] == b"master", TIMEOUT_S, "a failover")
     assert logs_in(proxy.port, "worker", "word")
+
+
+def test_up_logs_in_with_the_latest_password_and_brings_no_older_one_back(site):
+    site.create("--no-cluster")
+    wait_until_shared(site)
+    primary, replica = site.plan.nodes
+    site.call(replica.address, "CONFIG", "SET", "requirepass", "two")
+    site.password = "two"
+    site.trivet("kill", "--dir", site.folder, replica.name)
+    site.call(primary.address, "CONFIG", "SET", "requirepass", "three")
+    site.password = "three"
+    site.trivet("down", "--dir", site.folder)
+    site.up()
+    for node in site.plan.nodes:
+        assert [each for each in (PASSWORD, "two", "three") if logs_in(node.port, "default", each)] == ["three"]
 
 
 def test_the_nodes_of_the_test_kit_have_their_own_users():

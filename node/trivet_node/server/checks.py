@@ -29,6 +29,7 @@ from trivet_node.server.state import (
     CHECK_SLOTS_HELD,
     CHECK_STALE,
     CHECK_SUSPENDED,
+    CHECK_USERS,
     Server,
 )
 
@@ -111,12 +112,12 @@ def _derived_checks(server: Server) -> i64:
     # A restarted primary that takes newer data from a replica lets its clients wait, and refuses nothing.
     is_replica = server.role.is_replica and not server.role.is_recovering()
     is_stale = is_replica and link is not None and link.state != CONNECTED
-    lacks_users = is_replica and bool(server.shared_users.is_behind)
     has_failed_save = not server.snapshots.last_succeeded and len(config.save) != 0
     return (
         _bit(CHECK_CLUSTER, server.cluster is not None)
         | _bit(CHECK_READ_ONLY, is_replica and config.replica_read_only)
-        | _bit(CHECK_STALE, (is_stale and not config.replica_serve_stale_data) or lacks_users)
+        | _bit(CHECK_STALE, is_stale and not config.replica_serve_stale_data)
+        | _bit(CHECK_USERS, is_replica and bool(server.shared_users.is_behind))
         | _bit(CHECK_GOOD_REPLICAS, server.role.is_primary and _lacks_good_replicas(server))
         | _bit(CHECK_DISK, has_failed_save and config.stop_writes_on_bgsave_error)
         | _bit(CHECK_AOF, server.aof.refusal() != "")

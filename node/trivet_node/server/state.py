@@ -76,6 +76,8 @@ CHECK_AOF: Final = 1 << 11
 CHECK_MEMORY: Final = 1 << 12
 # With synchronous replication, this node does not serve now: commands on data are refused or postponed.
 CHECK_SUSPENDED: Final = 1 << 13
+# This replica has not learned the latest shared users since its start: commands on data are refused.
+CHECK_USERS: Final = 1 << 14
 
 # How often a busy node answers other nodes and sentinels.
 _ALIVE_EVERY_US: Final = 50_000

@@ -109,7 +109,7 @@ def test_a_node_that_was_down_serves_no_data_before_it_has_caught_up(simulate, s
     node.start()
     system.world.run(4000)
     replies = pipeline(system, node, ("AUTH", "shop", "old"), ("READONLY",), ("GET", KEY))
-    assert replies[0] == b"OK"
+    assert (replies[0], system.call(node, "PING")) == (b"OK", b"PONG")
     assert "DOWN" in str(replies[-1])
     repair()
     system.wait_until_whole()
@@ -187,6 +187,14 @@ def test_a_program_that_sends_each_change_to_all_nodes_keeps_working(simulate, a
     assert {len(node.server.users.find(b"shop").selectors) for node in system.nodes} == {2}
     assert (accepting(system, "shop", "old"), accepting(system, "shop", "new")) == ({False}, {True})
     assert "does not exist" in str(system.call(system.nodes[0], "ACL", "SETUSER", "shop", "<mistyped"))
+
+
+def test_a_selector_that_each_node_gets_in_turn_is_added_once(simulate):
+    system = sharing(simulate(PAIR))
+    for node in system.nodes:
+        for rule in ("(+get ~x*)", "+set"):
+            demand(system, node, "ACL", "SETUSER", "shop", rule)
+    assert {len(node.server.users.find(b"shop").selectors) for node in system.nodes} == {2}
 
 
 def test_a_transaction_sees_its_changes_and_replies_when_all_nodes_have_them(simulate):

@@ -6,6 +6,8 @@
 A setting replaces the lines that it outdates, and stands at the end of the file.
 """
 
+import contextlib
+import hashlib
 from collections.abc import Callable, Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Final
@@ -27,8 +29,21 @@ from trivet_deploy.servers.launcher.plan import (
 from trivet_node.config import in_sync
 from trivet_node.config.loading import ConfigError, load_config
 from trivet_node.config.settings import SETTINGS
-from trivet_wire.config_text import Line, config_line, config_lines, file_text, lines_of, setting_lines, words_of
+from trivet_node.server.users.lines import unpacked
+from trivet_node.server.users.machine import SavedUsers
+from trivet_wire.config_text import (
+    Line,
+    config_line,
+    config_lines,
+    file_text,
+    lines_of,
+    setting_lines,
+    to_bytes,
+    words_of,
+)
+from trivet_wire.json_messages import convert, load_checked
 from trivet_wire.newer_options import OLDER_NAMES
+from trivet_wire.record.messages import version_of
 
 # A file can have several lines of these, for different commands, users, files or classes of clients.
 _ONE_FOR_EACH_SUBJECT: Final = ("rename-command", "user", "include", "client-output-buffer-limit")
@@ -131,18 +146,36 @@ def set_by_user(folder: Path, plan: ClusterPlan, server: ServerPlan) -> set[str]
 def save_password(folder: Path, plan: ClusterPlan) -> ClusterPlan:
     """Replace other passwords that CONFIG REWRITE has saved, and return the plan after that. Raises OSError."""
     subjects, line = {("requirepass",)}, ["requirepass", plan.options.password]
-    for node in plan.own_nodes:
+    # Nodes that share their users know which password is the latest, and would take a replaced line for a change.
+    for node in plan.own_nodes if _shared_default(folder) is None else ():
         if _saved(folder, node, subjects) not in ([], [line]):
             _replace(folder, node, subjects, [line])
     return attrs.evolve(plan, has_saved_password=True)
 
 
 def rewritten_password(folder: Path, plan: ClusterPlan) -> str:
-    """Return the password that all nodes have saved since save_password(), else that of the plan."""
-    saved = [value for _, value in current(folder, plan, "requirepass")] if plan.has_saved_password else []
-    # Of the nodes that share their users, only the one that has got the command knows the password itself.
-    is_shared = any(folder.glob("*/*.users"))
-    return saved[0] if (is_shared or len(saved) == len(plan.nodes)) and len(set(saved)) == 1 else plan.options.password
+    """Return the password that all nodes have saved since save_password(), or that their shared users accept.
+
+    Otherwise return that of the plan.
+    """
+    saved = [value for _, value in current(folder, plan, "requirepass")]
+    if plan.has_saved_password and len(saved) == len(plan.nodes) and len(set(saved)) == 1:
+        return saved[0]
+    # Only the node that has got the command knows the password itself.
+    rules, known = _shared_default(folder) or [], [plan.options.password, *saved]
+    accepted = (each for each in known if f"#{hashlib.sha256(to_bytes(each)).hexdigest()}" in rules)
+    return next(accepted, plan.options.password)
+
+
+def _shared_default(folder: Path) -> list[str] | None:
+    """Return the rules of the user `default` in the latest version that the nodes share; None if they share none."""
+    records = []
+    for path in folder.glob("*/*.users"):
+        # The node itself reports a damaged file.
+        with contextlib.suppress(OSError, ValueError):
+            state = convert(load_checked(path.read_bytes()), SavedUsers)
+            records += [state.vote.decided] if state.is_shared and state.vote.decided else []
+    return unpacked(max(records, key=version_of).users)["default"].split() if records else None
 
 
 def _lines(settings: Iterable[Setting]) -> list[_Words]:

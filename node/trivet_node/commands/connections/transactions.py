@@ -12,10 +12,12 @@ from trivet_node.command import (
     FAST,
     FINDS_KEYS,
     LOADING,
+    MAY_REPLICATE,
     NOSCRIPT,
     READONLY,
     SKIP_SLOWLOG,
     STALE,
+    WRITE,
     Command,
     CommandError,
     KeySpec,
@@ -30,6 +32,10 @@ from trivet_node.server.users import orders as shared_users
 from trivet_node.values.progress import PROGRESS, release
 from trivet_wire import errors
 
+_USER_COMMANDS: Final = frozenset(["acl|setuser", "acl|deluser", "acl|load", "acl|share"])
+_USERS_WITH_RECEIPT: Final = (
+    b"EXECABORT Transaction discarded, because a proxy or a session cannot both write data and change shared users"
+)
 _RULES_CHANGED: Final = (
     b"NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. "
     b"This command is no longer allowed for the following reason: "
@@ -71,6 +77,9 @@ def execute(server: Server, client: Client, arguments: list[bytes]) -> None:
     if client.flags & TRANSACTION_BROKEN != 0:
         discard_transaction(server, client)
         raise CommandError(errors.EXEC_ABORTED)
+    if client.numbering is not None and _writes_and_changes_users(server, client):
+        discard_transaction(server, client)
+        raise CommandError(_USERS_WITH_RECEIPT)
     if client.watch.broken or _watched_key_expired(server, client):
         discard_transaction(server, client)
         client.reply.null_array()
@@ -103,6 +112,18 @@ def execute(server: Server, client: Client, arguments: list[bytes]) -> None:
     server.propagation.rewrite_as([])
     if server.shared_users.changes:
         shared_users.hold(server, client, size, is_transaction=True)
+
+
+def _writes_and_changes_users(server: Server, client: Client) -> bool:
+    """The receipt of a write must be stored together with it, and so cannot wait for a vote on shared users."""
+    for item in client.queued:
+        name = item.command.name
+        if name in _USER_COMMANDS or (
+            name == "config|set" and b"requirepass" in map(bytes.lower, item.arguments[2::2])
+        ):
+            writes = any(one.command.flags & (WRITE | MAY_REPLICATE) != 0 for one in client.queued)
+            return writes and bool(server.shared_users.state.is_shared)
+    return False
 
 
 def _watched_key_expired(server: Server, client: Client) -> bool:

@@ -53,6 +53,7 @@ from trivet_node.server.state import (
     CHECK_READ_ONLY,
     CHECK_STALE,
     CHECK_SUSPENDED,
+    CHECK_USERS,
     Server,
 )
 from trivet_node.values.progress import with_progress
@@ -67,6 +68,7 @@ _SUBSCRIBER_COMMANDS: Final = frozenset(
 # Commands that a transaction may contain although it must not grow.
 _NEVER_QUEUED: Final = frozenset(["exec", "discard", "quit", "reset"])
 _COUNTING_KEYS: Final = frozenset(["dbsize", "cluster|countkeysinslot", "cluster|getkeysinslot"])
+_LACKS_USERS: Final = b"MASTERDOWN This replica has restarted, and waits for the users of its primary or its voters"
 _ENDED: Final = b"READONLY The session of this connection has ended, because the node has left its shard"
 
 
@@ -93,6 +95,7 @@ def refusal(server: Server, client: Client, command: Command, arguments: list[by
         or (refused_as_unsaved(server, client, command, arguments) if checks & CHECK_AOF != 0 else None)
         or _refused_while_subscribed(client, command)
         or _refused_without_data(checks, flags)
+        or (_LACKS_USERS if checks & CHECK_USERS != 0 and not is_dataless(client, command, arguments) else None)
         or _refused_while_busy(server, command, arguments, flags)
         or _refused_to_replica(client, flags)
         or (_refused_while_suspended(server, client, command, arguments) if checks & CHECK_SUSPENDED != 0 else None)

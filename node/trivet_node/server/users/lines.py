@@ -50,7 +50,10 @@ def with_rules(like: Users, name: bytes, rules: Sequence[bytes]) -> Edit:
         with contextlib.suppress(RuleError):
             if key in lines:
                 load(scratch, key, lines[key])
-            return lines | {key: quoted(scratch.change(name, rules).describe())}
+            user = scratch.change(name, rules)
+            # A program that sends the command to each node would add its selector once for each.
+            user.selectors[1:] = {User(name, [one]).describe(): one for one in user.selectors[1:]}.values()
+            return lines | {key: quoted(user.describe())}
         return lines
 
     return edit

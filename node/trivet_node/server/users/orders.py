@@ -8,7 +8,7 @@ from typing import Final
 
 from trivet_node.clients.blocking import FOREVER, Wait
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, IN_TRANSACTION, Client
-from trivet_node.command import MAY_REPLICATE, WRITE, CommandError
+from trivet_node.command import CommandError
 from trivet_node.config.in_sync import sync_conflict
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import facts
@@ -28,7 +28,6 @@ _TOO_LARGE: Final = (
     b"ERR The users are unchanged, because nodes share at most %d bytes of rules. For more, set acl-shared no on all"
     % SIZE_MAX_BYTES
 )
-_WITH_RECEIPT: Final = b"ERR A transaction of a session cannot both write data and change shared users"
 
 
 class _UsersWait(Wait):
@@ -57,7 +56,7 @@ def change(server: Server, client: Client, run: Callable[[], object], edit: Edit
     if not machine.state.is_shared:
         run()
         return None
-    _require_voters(server, client)
+    _require_voters(server)
     before, after = (sum(map(len, lines.packed(each))) for each in (machine.effective(), edit(machine.effective())))
     if after > max(before, SIZE_MAX_BYTES):
         raise CommandError(_TOO_LARGE)
@@ -71,14 +70,11 @@ def change(server: Server, client: Client, run: Callable[[], object], edit: Edit
     return added
 
 
-def _require_voters(server: Server, client: Client) -> None:
+def _require_voters(server: Server) -> None:
     if server.checks & CHECK_LOADING != 0:
         raise CommandError(errors.LOADING)
     if not server.synchronous.voting.has_majority():
         raise CommandError(_NO_MAJORITY)
-    # The receipt of a write must be stored together with it, and so cannot wait for the vote.
-    if client.numbering is not None and any(one.command.flags & (WRITE | MAY_REPLICATE) for one in client.queued):
-        raise CommandError(_WITH_RECEIPT)
 
 
 def declare(server: Server, client: Client) -> None:
