@@ -85,7 +85,7 @@ class FileLoading:
         paths = [self._directory / file.name for file in self.manifest.files()]
         sizes = [_size_of(self._disk, path) for path in paths]
         server.snapshots.load_began(sum(sizes), server.stopwatch.clock.now_ms())
-        has_omissions = False
+        has_omissions, earlier_point = False, None
         for index, path in enumerate(paths):
             started_s = host.monotonic_s()
             found, mismatch = yield from self._inspect(path)
@@ -121,8 +121,10 @@ class FileLoading:
             server.log.notice(f"DB loaded from {path.name}: {host.monotonic_s() - started_s:.3f} seconds")
             if is_end:
                 self.was_torn = found.verified_bytes < sizes[index]
-                yield from self._find_point(loader, path)
+                # A power failure can leave nothing of the file that a rewrite has just begun.
+                yield from self._find_point(loader, path, earlier_point if damage is None else None)
                 return
+            earlier_point = loader.history_point()
 
     def declare_edit(self) -> None:
         """Give the loaded files right checksums, and no point of the history: no other node has these data.
@@ -220,8 +222,8 @@ class FileLoading:
             raise AofError(f"{damage}. No file was changed, and no repair is possible. {self._advice_for_edits()}")
         yield from self._cut_at_damage(paths[0], 0, damage, paths[1:])
 
-    def _find_point(self, loader: AofLoader, path: Path) -> Iterator[None]:
-        """Set the results. `loader` has read the last file."""
+    def _find_point(self, loader: AofLoader, path: Path, earlier_point: HistoryPoint | None) -> Iterator[None]:
+        """Set the results. `loader` has read the last file. `earlier_point` counts if that file is empty."""
         checksum = yield from file_checksum(self._disk, path)
         if self.manifest.increments:
             self.checksums.last = checksum
@@ -229,8 +231,8 @@ class FileLoading:
             # The node is about to add a file for commands.
             self.checksums.earlier[path.name] = checksum
         # Without the keys of an unfinished migration, the data is at no point of the history.
-        if not imports.end_outside_cluster(self._server) and self._disk.size(path) > 0:
-            self.point = loader.history_point()
+        if not imports.end_outside_cluster(self._server):
+            self.point = loader.history_point() if self._disk.size(path) > 0 else earlier_point
 
     def _cut_at_damage(self, path: Path, size: int, damage: AofError, later: list[Path]) -> Iterator[None]:
         """Keep the originals, and cut the files. If a crash interrupts this, the next attempt finds the same damage."""

@@ -133,3 +133,28 @@ def test_a_planned_handover_logs_no_loss(simulate, shards: int) -> None:
     stage.expect(lambda: stage.has_logged("A replica has taken over"), "the handover")
     stage.run(REACTION_MS)
     assert not stage.has_logged("may lack")
+
+
+@pytest.mark.parametrize(
+    "step", ["rewrite: commands go to a new file, and the new base is incomplete", "rewrite: the new base is in use"]
+)
+def test_the_only_member_serves_after_a_power_failure_in_a_rewrite(simulate, step):
+    system = simulate(Deployment(appendfsync="always"))
+    node, replica = system.nodes
+    assert system.call(node, "INCR", "b") == 1
+    replica.kill()
+    assert system.call(node, "INCR", "b") == 2
+    system.world.run(1000)
+    system.world.step_watchers.append(lambda _, reached: reached == step and node.kill())
+    system.ask(node, "BGREWRITEAOF")
+    system.expect(lambda: not node.is_running, "the step")
+    system.world.step_watchers.pop()
+    files = node.storage.files()
+    # The file system has kept nothing of the new file, unless the node has synced it.
+    node.lose_power()
+    last = max(name for name in files if name.endswith("incr.aof"))
+    if "incomplete" in step:
+        node.storage.put(last, b"")
+    system.heal()
+    system.wait_until_whole()
+    assert system.call(node, "INCR", "b") == 3
