@@ -25,7 +25,7 @@ def test_other_machines_get_in_only_with_the_password_or_an_explicit_setting(tmp
 
         try:
             refused = subprocess.run([*own.enter, *up], capture_output=True, text=True, check=False, timeout=90)
-            assert (refused.returncode, "they need --password" in refused.stderr) == (1, True)
+            assert (refused.returncode, "they need --password" in refused.stderr) == (1, True), refused.stderr
             own.run(*up, "--password", "sesame")
             assert (replies(), replies("--pass", "sesame")) == ({"NOAUTH"}, {"OK"})
             own.run(*trivet, "down")
