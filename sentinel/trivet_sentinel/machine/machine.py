@@ -145,12 +145,14 @@ class SentinelMachine:
                 _review(sentinel, group)
 
     def _excuse_delay(self, now_ms: int) -> None:
-        """With derived limits, the time for which this process has been waiting for a CPU is no silence of nodes."""
+        """With derived limits, the time for which this process has been waiting for a CPU is no silence of others."""
         sentinel = self.sentinel
         delay_ms = now_ms - max(sentinel.next_tick_ms, sentinel.now_ms)
         if delay_ms > _USUAL_DELAY_MS:
+            groups = [group for group in sentinel.groups.values() if group.primary.link.derives_limit]
+            of_peers = {peer.link.id for group in groups for peer in group.peers.values()}
             for link in sentinel.links.values():
-                if link.derives_limit and link.waiting_since_ms is not None:
+                if (link.derives_limit or link.id in of_peers) and link.waiting_since_ms is not None:
                     link.waiting_since_ms = min(now_ms, link.waiting_since_ms + delay_ms)
 
     def _check_for_tilt(self, now_ms: int) -> None:
