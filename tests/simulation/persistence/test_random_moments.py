@@ -234,7 +234,8 @@ def check_all_disks(run, directory):
     with history_of(run.system.nodes, directory) as history:
         for at_ms, data in run.noted.items():
             assert restored_data(history, Moment(at_ms), directory) == data, f"other data at {at_ms}"
-        first_ms, last_ms = history.coverage()[-1]
+        # After the last noted moment, a replica's files can end later than its primary's, which is another period.
+        first_ms, last_ms = [period for period in history.coverage() if period[0] <= max(run.noted)][-1]
         assert first_ms <= min(run.noted), history.why_uncovered(first_ms - 1)
         assert last_ms >= max(run.noted)
 

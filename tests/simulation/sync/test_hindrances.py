@@ -19,7 +19,7 @@ USUAL_RULES = (
 
 @pytest.mark.parametrize("reconnects", [False, True])
 def test_ckquorum_names_the_right_that_a_sentinel_lacks(simulate, reconnects):
-    settings = {"user": "watcher on >word +@all allchannels"}
+    settings = {"user": "watcher on >word +@all allchannels", "acl-shared": "no"}
     lines = (f"sentinel auth-user {GROUP} watcher", f"sentinel auth-pass {GROUP} word")
     system = simulate(Deployment(settings=settings, sentinel_lines=lines))
     replica, sentinel = system.nodes[1], system.sentinels[0]

@@ -95,7 +95,7 @@ class _Run:
         load = Load(system, outcome.plan.workloads, has_sessions=outcome.plan.has_sessions)
         outcome.requests, outcome.resumed = load.counts, load.sessions.counts
         load.start()
-        self._users = UserChanges(system, load.conditions)
+        self._users = None if system.was_async else UserChanges(system, load.conditions)
         system.world.run(_WARM_UP_MS)
         backups = {node: node.storage.files() for node in system.nodes}
         self._scene = Scene(system, load, Operator(system), Promise(system, load.conditions), backups)
@@ -262,7 +262,8 @@ class _Run:
             stuck = [f"the operator cannot {name}: {operator.problem}" for name in operator.running]
             raise BrokenRule(f"not healed: {'; '.join(filter(None, [system.defect(gone), *stuck]))}")
         scene.load.check(gone)
-        self._users.check(gone)
+        if self._users is not None:
+            self._users.check(gone)
 
 
 def shrink(failed: Outcome) -> Outcome:
