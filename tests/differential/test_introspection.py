@@ -19,6 +19,7 @@ Pair = tuple[ServerProcess, ServerProcess]
 _CONTAINERS: Final = [command.name for command in COMMANDS if b"help" in command.subcommands] + ["debug"]
 # Subcommands that redis-server 7.0 does not have.
 _OWN_HELP: Final[dict[str, set[bytes]]] = {
+    "acl": {b"SHARE"},
     "client": {b"SETINFO <option> <value>", b"NO-TOUCH (ON|OFF)"},
     "debug": {b"SLOTMIGRATION PREVENT-PAUSE <0|1>", b"SLOTMIGRATION PREVENT-FAILOVER <0|1>"},
 }

@@ -49,6 +49,7 @@ _SPEAKS_OF_ITSELF: Final = {
         "latency|histogram",
         "latency|doctor",
         "memory|doctor",
+        "acl|help",
         "client|help",
         "acl|genpass",
     ),

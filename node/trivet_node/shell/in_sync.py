@@ -1,5 +1,6 @@
 """The small files of synchronous replication: the state file, the votes of this node, and the shared users."""
 
+import errno
 from collections.abc import Callable
 
 from trivet_node.config.settings import Config
@@ -18,8 +19,11 @@ class InSyncFile(InSyncControl):
     def load(self) -> str:
         try:
             return self._disk.read(self._path).decode(errors="replace")
-        except FileNotFoundError:
-            return ""
+        except OSError as error:
+            # No file can have a name that is too long.
+            if error.errno in (errno.ENOENT, errno.ENAMETOOLONG):
+                return ""
+            raise
 
     def store(self, text: str) -> None:
         self._disk.replace_file(self._path, [text.encode()])

@@ -28,7 +28,9 @@ def only_the_last(session, received, receipts_after=Session.receipts_after):
 
 
 RULES = {
-    "X2 in the stream": Mend(receipts, "apply_record", apply_only_openings, HAS_RUN, ("sessions", "plain", "one primary")),
+    "X2 in the stream": Mend(
+        receipts, "apply_record", apply_only_openings, HAS_RUN, ("sessions", "plain", "one primary")
+    ),
     "X3": Mend(receipts, "_shard_prefix", returning(b""), UNKNOWN, ("sessions", "shards")),
     "X5": Mend(Session, "receipts_after", only_the_last, UNKNOWN, ("sessions",)),
 }
