@@ -414,3 +414,26 @@ def test_all_nodes_can_switch_their_files_off(system, replicas_begin):
     system.world.run(10_000)
     system.wait_until_whole()
     assert all("appendonly" in system.info(node)["sync_reason"] for node in primaries)
+
+
+@pytest.mark.xfail(strict=True, reason="members that have restarted compare their data only with the voters' watermark")
+def test_an_older_copy_does_not_win_against_a_running_member_that_has_the_last_write(simulate):
+    """The voters have not heard of the second write, because it has come within 0.2 seconds of the first."""
+    counts = []
+    for position in (1, 2):
+        system = simulate(attrs.evolve(SIX_NODES, shards=1, replicas=2))
+        system.world.run(1500)
+        primary, *replicas = system.nodes
+        outdated = system.nodes[position]
+        increment(system, primary)
+        older = {path: data for path, data in outdated.storage.files().items() if path.startswith("appendonlydir")}
+        assert increment(system, primary) == 2
+        for node in system.nodes:
+            node.kill()
+        for path, data in older.items():
+            outdated.storage.put(path, data)
+        for node in replicas:
+            node.start()
+        system.expect(lambda replicas=replicas: any(map(leads, replicas)), "a failover", 20_000)
+        counts.append(increment(system, next(filter(leads, replicas))))
+    assert counts == [3, 3]
