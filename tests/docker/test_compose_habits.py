@@ -199,6 +199,7 @@ def test_a_shop_gets_and_changes_its_password_under_load_and_with_a_node_down(pr
     project.run("start node-6")
     project.run("restart sentinel-1")
     project.set(TRIVET_PASSWORD="second", COMPOSE_PROFILES="more")
+    wait_until(lambda: project.status("exec -T node-6 redis-cli ping") == 0, PATIENCE_S, "it answers")
     wait_until(lambda: project.ask("node-6", "auth", "second") == "OK", PATIENCE_S, "the node has caught up")
     servers = (*NODES, "node-7", "node-8", *SENTINELS)
     assert [server for server in servers if project.ask(server, "auth", "first") == "OK"] == []
