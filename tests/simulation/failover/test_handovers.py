@@ -305,7 +305,8 @@ def test_the_successor_serves_before_the_former_primary_refuses_a_write(simulate
     for sentinel in system.sentinels:
         demand(system, sentinel, "SENTINEL", "SET", GROUP, "auth-pass", "secret")
     for node in system.nodes:
-        demand(system, node, "CONFIG", "SET", "masterauth", "secret", "requirepass", "secret")
+        demand(system, node, "CONFIG", "SET", "masterauth", "secret")
+    demand(system, old, "CONFIG", "SET", "requirepass", "secret")
     system.world.network.delay(new.address, delay_ms)
     system.world.run(5000)
     send(system, old, ("AUTH", "secret"), ("FAILOVER",))
@@ -316,7 +317,7 @@ def test_the_successor_serves_before_the_former_primary_refuses_a_write(simulate
 @pytest.mark.release
 @pytest.mark.parametrize(
     ("death", "limit_ms", "reason"),
-    [("kill", 1000, "Failover manually aborted"), ("lose_power", 3500, "The sentinels have not recorded the target")],
+    [("kill", 1000, "Failover manually aborted"), ("lose_power", 3500, "The voters have not recorded the target")],
 )
 def test_the_primary_serves_again_if_the_invited_member_dies(simulate, death, limit_ms, reason):
     system = simulate(SYNCHRONOUS_PAIR)

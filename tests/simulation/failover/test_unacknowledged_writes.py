@@ -73,6 +73,7 @@ def test_a_member_that_is_ahead_and_is_redirected_late_needs_no_operator(simulat
         reason = "the member copies the former primary before a sentinel redirects it, and only the successor knows D3"
         request.applymarker(pytest.mark.xfail(strict=True, reason=reason))
     system, primary, ahead, successor = start(simulate, shards, replicas=2)
+    demand(system, ahead, "CONFIG", "SET", "acl-shared", "no")
     write_without_reply(system, primary, ahead)
     wait_for_takeover(system, successor)
     demand(system, ahead, "ACL", "SETUSER", "default", "-slaveof", "-replicaof")

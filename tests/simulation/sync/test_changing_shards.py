@@ -52,7 +52,8 @@ def test_a_lost_voter_is_replaced_after_a_new_node_had_a_shard_of_its_own(simula
     demand(system, node, "CLUSTER", "REPLICATE", primary.state.myself.id)
     system.wait_until_whole()
     lost, other, _ = system.sentinels
-    assert (len(other.state.votes), len(other.state.groups)) == (2, 1)
+    shards = [name for name in other.state.votes if not name.startswith("users-")]
+    assert (len(shards), len(other.state.groups)) == (2, 1)
     former_id = lost.state.my_id
     lost.kill()
     lost.storage.remove("sentinel.conf")
