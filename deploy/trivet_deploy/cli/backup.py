@@ -32,6 +32,7 @@ from trivet_deploy.admin.queries.sampling import ask_info
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
 from trivet_deploy.cli.monitor_options import Target, behind_proxy, target_at
 from trivet_deploy.cli.progress import run_blocking, shown_progress
+from trivet_deploy.model.info import shares_users
 from trivet_deploy.signals import until_signal
 from trivet_deploy.tables import echo
 from trivet_wire.addresses import Address
@@ -286,7 +287,7 @@ async def _nodes_for_users(target: Target, pool: ConnectionPool) -> list[Address
     for proxy in target.proxies[:1]:
         # Often only the proxy has a published port.
         with errors_of(proxy):
-            if (await ask_info(pool.get(proxy), "server")).info.get("acl_shared") == "1":
+            if shares_users((await ask_info(pool.get(proxy), "server")).info):
                 return [proxy]
     entry, *sentinels = target.entries
     try:

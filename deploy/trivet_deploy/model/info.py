@@ -83,6 +83,10 @@ def sync_problem(info: Mapping[str, str]) -> str:
     return _no_member(info) if info.get("replication_mode") == SYNC else ""
 
 
+def shares_users(info: Mapping[str, str]) -> bool:
+    return info.get("acl_shared") == "1"
+
+
 def is_waiting(info: Mapping[str, str]) -> bool:
     """Return whether a synchronous node waits for members or sentinels. As a primary, it then serves no keys."""
     return info.get("sync_state") in ("waiting", "promoting")

@@ -80,7 +80,7 @@ class User:
         """Return whether the user may log in with `password`."""
         if not self.is_enabled or self.needs_no_password:
             return self.is_enabled
-        digest = _hash(password)
+        digest = password_hash(password)
         return any(hmac.compare_digest(digest, known) for known in self.passwords)
 
     def flags(self) -> list[str]:
@@ -134,7 +134,7 @@ class User:
         """Add a password (`>` and `#`), or remove one (`<` and `!`). It is given as text or as a hash."""
         digest = rule[1:]
         if rule[:1] in (b">", b"<"):
-            digest = _hash(digest)
+            digest = password_hash(digest)
         elif len(digest) != _HASH_DIGITS or digest.strip(b"0123456789abcdef"):
             raise RuleError(_BAD_HASH)
         if rule[:1] in (b">", b"#"):
@@ -152,7 +152,8 @@ def password_rules(password: bytes) -> list[bytes]:
     return [b"resetpass", b">" + password if password else b"nopass"]
 
 
-def _hash(password: bytes) -> bytes:
+def password_hash(password: bytes) -> bytes:
+    """Return a password as ACL LIST shows it after the `#`."""
     return hashlib.sha256(password).hexdigest().encode()
 
 

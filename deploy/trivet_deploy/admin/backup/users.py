@@ -16,7 +16,7 @@ from trivet_deploy.admin.backup.layout import Primary, Servers
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError, errors_of
 from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_deploy.admin.queries.sampling import ask_info, user_digest
-from trivet_deploy.model.info import is_waiting
+from trivet_deploy.model.info import is_waiting, shares_users
 from trivet_deploy.tables import key_text
 from trivet_wire.connection import ErrorReply
 
@@ -86,7 +86,7 @@ async def bring_back(
     for node in nodes:
         try:
             with errors_of(node.address):
-                is_shared = (await ask_info(node, "server")).info.get("acl_shared") == "1"
+                is_shared = shares_users((await ask_info(node, "server")).info)
                 found[node] = users_in(await node.call("ACL", "LIST"))
             outcome.are_shared &= is_shared
         except TemporaryError as error:

@@ -5,7 +5,6 @@ other. Nodes that share their users may have a change before they are sent it. S
 can a whole step after an interruption.
 """
 
-import hashlib
 from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from typing import Final
@@ -18,7 +17,8 @@ from trivet_deploy.admin.cluster import server_secret
 from trivet_deploy.admin.cluster.view import ClusterProblem
 from trivet_deploy.admin.queries.connection import SERVER_ERRORS, ServerConnection, describe, parsing_replies
 from trivet_deploy.admin.queries.sampling import ask_info
-from trivet_deploy.model.info import has_node_voters, member_count
+from trivet_deploy.model.info import has_node_voters, member_count, shares_users
+from trivet_wire.acl.users import password_hash
 from trivet_wire.addresses import Address
 from trivet_wire.config_text import to_bytes
 from trivet_wire.connection import ErrorReply
@@ -64,7 +64,7 @@ class Change:
 
     @property
     def _hash(self) -> bytes:
-        return hashlib.sha256(to_bytes(self.password)).hexdigest().encode()
+        return password_hash(to_bytes(self.password))
 
     async def run(self, nodes: Sequence[Address], sentinels: Sequence[Address]) -> Outcome:
         """Raises ClusterProblem if no password has changed."""
@@ -93,7 +93,7 @@ class Change:
                 await self._change(server, outcome)
         infos = [server.info for server in servers if not server.is_sentinel]
         # Without the secret, a node that returns could not log in to catch up.
-        if had_secret and all(info.get("acl_shared") == "1" for info in infos) and outcome.changed:
+        if had_secret and all(map(shares_users, infos)) and outcome.changed:
             outcome.catching_up = sorted(silent)
             for address in silent:
                 del outcome.lacking[str(address)]

@@ -18,7 +18,7 @@ from attrs import field, frozen
 
 from trivet_deploy.admin.cluster import functions, server_secret
 from trivet_deploy.admin.cluster.view import ClusterConnections, ClusterProblem, ClusterView
-from trivet_deploy.model.info import MODE_SETTING, is_mode_named, member_count
+from trivet_deploy.model.info import MODE_SETTING, is_mode_named, member_count, shares_users
 from trivet_node.config.settings import SETTINGS
 from trivet_wire.acl.replies import CHANGE_IN_EFFECT
 from trivet_wire.addresses import Address
@@ -248,7 +248,7 @@ def _missing_settings(cluster: ClusterConnections, member: _Node, new: _Node) ->
 
 def _missing_users(cluster: ClusterConnections, member: _Node, new: _Node) -> dict[bytes, list[bytes]]:
     # A copy to such a node would be a change for all nodes, and could undo a later one.
-    if not (member.users and new.users) or (member.info.get("acl_shared") == "1" and new.gets_shared_users()):
+    if not (member.users and new.users) or (shares_users(member.info) and new.gets_shared_users()):
         return {}
     for name in sorted(new.users.keys() - member.users.keys()):
         cluster.warn(f"{new.address} has the user {name.decode(errors='replace')}, whom {member.address} lacks")

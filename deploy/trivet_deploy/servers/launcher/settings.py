@@ -7,7 +7,6 @@ A setting replaces the lines that it outdates, and stands at the end of the file
 """
 
 import contextlib
-import hashlib
 from collections.abc import Callable, Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Final
@@ -31,6 +30,7 @@ from trivet_node.config.loading import ConfigError, load_config
 from trivet_node.config.settings import SETTINGS
 from trivet_node.server.users.lines import unpacked
 from trivet_node.server.users.machine import SavedUsers
+from trivet_wire.acl.users import password_hash
 from trivet_wire.config_text import (
     Line,
     config_line,
@@ -163,7 +163,7 @@ def rewritten_password(folder: Path, plan: ClusterPlan) -> str:
         return saved[0]
     # Only the node that has got the command knows the password itself.
     rules, known = _shared_default(folder) or [], [plan.options.password, *saved]
-    accepted = (each for each in known if f"#{hashlib.sha256(to_bytes(each)).hexdigest()}" in rules)
+    accepted = (each for each in known if f"#{password_hash(to_bytes(each)).decode()}" in rules)
     return next(accepted, plan.options.password)
 
 

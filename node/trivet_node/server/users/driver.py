@@ -118,7 +118,8 @@ def _clients(server: Server) -> dict[str, Client]:
 def _facts(server: Server, clients: dict[str, Client]) -> Facts:
     synchronous, link = server.synchronous, server.role.link
     record, leads = synchronous.in_sync.configuration, synchronous.in_sync.state is State.LEADS
-    sentinels = [peer for peer, client in clients.items() if client.id in synchronous.voting.sentinel_links()]
+    sentinel_links = synchronous.voting.sentinel_links()
+    sentinels = [peer for peer, client in clients.items() if client.id in sentinel_links]
     acknowledged = link.client if link is not None and server.local_member.name else None
     if server.cluster is None:
         deployment, cluster_id = "" if record is None else record.id, ""

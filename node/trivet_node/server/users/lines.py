@@ -34,6 +34,11 @@ def packed(lines: Lines) -> tuple[str, ...]:
     return tuple(f"{name} {rules}" for name, rules in sorted(lines.items()))
 
 
+def size_of(lines: Lines) -> int:
+    """Return the bytes that count for the limit of shared users."""
+    return sum(map(len, packed(lines)))
+
+
 def unpacked(texts: Iterable[str]) -> Lines:
     return {name: rules for name, _, rules in (text.partition(" ") for text in texts)}
 

@@ -25,7 +25,7 @@ import attrs
 
 from trivet_node.server.users import edits
 from trivet_node.server.users.edits import Configured
-from trivet_node.server.users.lines import Edit, Lines, digest, packed, patch, unpacked
+from trivet_node.server.users.lines import Edit, Lines, digest, packed, patch, size_of, unpacked
 from trivet_wire.json_messages import convert, fields_of, load_checked, with_checksum
 from trivet_wire.record import acceptor
 from trivet_wire.record.messages import (
@@ -362,7 +362,7 @@ class SharedUsers:
             return
         for index, lines in enumerate((self._reference or own, own)):
             first = self._first(lines)
-            if sum(map(len, first.users)) > SIZE_MAX_BYTES:
+            if size_of(lines) > SIZE_MAX_BYTES:
                 self.obstacle = f"their rules have more than {SIZE_MAX_BYTES} bytes"
                 return
             if all(peer.digests[index:][:1] in ((), (digest(first.users),)) for peer in peers):

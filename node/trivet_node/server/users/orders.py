@@ -57,8 +57,8 @@ def change(server: Server, client: Client, run: Callable[[], object], edit: Edit
         run()
         return None
     _require_voters(server)
-    before, after = (sum(map(len, lines.packed(each))) for each in (machine.effective(), edit(machine.effective())))
-    if after > max(before, SIZE_MAX_BYTES):
+    before = machine.effective()
+    if lines.size_of(edit(before)) > max(lines.size_of(before), SIZE_MAX_BYTES):
         raise CommandError(_TOO_LARGE)
     if command and machine.is_latest_change(command):
         client.reply.ok()
@@ -83,7 +83,7 @@ def declare(server: Server, client: Client) -> None:
     if not machine.may_share():
         raise CommandError(b"ERR ACL SHARE needs a node with synchronous replication and acl-shared yes")
     own = lines.lines_of(server.users)
-    if sum(map(len, lines.packed(own))) > SIZE_MAX_BYTES:
+    if lines.size_of(own) > SIZE_MAX_BYTES:
         raise CommandError(_TOO_LARGE)
     server.log.warning("ACL SHARE: the users of this node replace those of all other nodes")
     machine.declare(own, facts.now_ms(server)).client_id = client.id
