@@ -60,6 +60,7 @@ class VotedShard(contextlib.ExitStack):
         for sentinel in added:
             wait_for_count(sentinel, "members", 2)
             wait_for_count(sentinel, "usable-voters", voters + old_voters)
+        wait_until(lambda: info(self.replica)["sync_is_member"] == "1", TIMEOUT_S, "the replica knows that, too")
 
     def kill_primary(self) -> None:
         """Kill the primary directly after a write."""
