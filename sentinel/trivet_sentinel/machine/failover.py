@@ -43,6 +43,7 @@ from trivet_sentinel.machine.state import (
 )
 from trivet_wire.host.steps import declare_step
 from trivet_wire.promotion import STEPPED_DOWN, Copy
+from trivet_wire.record.messages import members_of
 
 PROMOTION_RESEND_MS: Final = 1000
 PROMOTION_TIMEOUT_MS: Final = 5000
@@ -55,6 +56,7 @@ NO_GOOD_REPLICA_RECHECK_MS: Final = 500
 RETURN_DELAY_MS: Final = 1000
 EARLY_PROMOTION_MS: Final = 300
 
+_PRIMARY_AND_REPLICA: Final = 2
 _SAVE_ROLE: Final = ("CONFIG", "REWRITE")
 
 _LEADER_ELECTED: Final = declare_step("sentinel failover: the leader is elected")
@@ -133,13 +135,17 @@ def _lacks_fresh_info(group: Group, replica: Node) -> bool:
 
 
 def _may_return_soon(sentinel: Sentinel, group: Group, replica: Node) -> bool:
-    """Return whether the primary may answer soon, because `replica` was down too and has just answered again.
+    """Return whether a better node may answer soon, because `replica` has only just returned.
 
-    When a network partition ends, this sentinel reaches one of them first.
+    When a network partition ends, this sentinel reaches either the primary or the replica first. And the files of a
+    restarted member can be an older copy, which only the offset of another member shows.
     """
-    if replica.returned_ms is None or replica.returned_ms < (group.primary.down_since_ms or 0):
-        return False
-    return not sentinel.is_due(replica.returned_ms + min(RETURN_DELAY_MS, group.settings.down_after_ms))
+    has_rivals = len(members_of(record.active(sentinel, group))) > _PRIMARY_AND_REPLICA
+    times_ms = [replica.restarted_ms or 0] if has_rivals and not replica.primary_link_up else []
+    if replica.returned_ms is not None and replica.returned_ms >= (group.primary.down_since_ms or 0):
+        times_ms.append(replica.returned_ms)
+    delay_ms = min(RETURN_DELAY_MS, group.settings.down_after_ms)
+    return any(each_ms and not sentinel.is_due(each_ms + delay_ms) for each_ms in times_ms)
 
 
 def is_stuck_in_election(sentinel: Sentinel, group: Group) -> bool:

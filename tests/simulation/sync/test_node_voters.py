@@ -416,24 +416,39 @@ def test_all_nodes_can_switch_their_files_off(system, replicas_begin):
     assert all("appendonly" in system.info(node)["sync_reason"] for node in primaries)
 
 
-@pytest.mark.xfail(strict=True, reason="members that have restarted compare their data only with the voters' watermark")
-def test_an_older_copy_does_not_win_against_a_running_member_that_has_the_last_write(simulate):
-    """The voters have not heard of the second write, because it has come within 0.2 seconds of the first."""
-    counts = []
-    for position in (1, 2):
-        system = simulate(attrs.evolve(SIX_NODES, shards=1, replicas=2))
-        system.world.run(1500)
-        primary, *replicas = system.nodes
-        outdated = system.nodes[position]
-        increment(system, primary)
-        older = {path: data for path, data in outdated.storage.files().items() if path.startswith("appendonlydir")}
-        assert increment(system, primary) == 2
-        for node in system.nodes:
-            node.kill()
-        for path, data in older.items():
-            outdated.storage.put(path, data)
-        for node in replicas:
-            node.start()
-        system.expect(lambda replicas=replicas: any(map(leads, replicas)), "a failover", 20_000)
-        counts.append(increment(system, next(filter(leads, replicas))))
-    assert counts == [3, 3]
+def with_older_copy(system, outdated):
+    """Kill all nodes, and take the second of two writes from the files of one. The voters know only the first."""
+    primary = system.nodes[0]
+    system.world.run(1500)
+    increment(system, primary)
+    older = {path: data for path, data in outdated.storage.files().items() if path.startswith("appendonlydir")}
+    assert increment(system, primary) == 2
+    for node in system.nodes:
+        node.kill()
+    for path, data in older.items():
+        outdated.storage.put(path, data)
+
+
+@pytest.mark.parametrize("position", [1, 2])
+@pytest.mark.parametrize("delay_ms", [0, 500])
+@pytest.mark.parametrize(("sentinels", "shards"), [(0, 1), (3, 1), (3, 0)])
+def test_an_older_copy_does_not_win_against_a_running_member(simulate, position, delay_ms, sentinels, shards):
+    system = simulate(attrs.evolve(SIX_NODES, shards=shards, replicas=2, sentinels=sentinels, settings={}))
+    replicas, outdated, current = system.nodes[1:], system.nodes[position], system.nodes[3 - position]
+    with_older_copy(system, outdated)
+    outdated.start()
+    system.world.run(delay_ms)
+    current.start()
+    system.expect(lambda: any(map(leads, replicas)), "a failover", 20_000)
+    system.world.run(3000)
+    assert increment(system, next(filter(leads, replicas))) == 3
+
+
+def test_a_restarted_member_does_not_wait_for_one_with_more_data_that_would_never_take_over(simulate):
+    system = simulate(attrs.evolve(SIX_NODES, shards=1, replicas=2))
+    _, outdated, current = system.nodes
+    with_older_copy(system, outdated)
+    current.settings["replica-priority"] = 0
+    outdated.start()
+    current.start()
+    system.expect(lambda: leads(outdated), "a failover", 5000)

@@ -28,6 +28,7 @@ _OPTIONAL: Final = (
     "member",
     "primary_silent_ms",
     "candidacy",
+    "offered_offset",
 )
 # The random part of a voter's name begins with this if the voter is a node.
 NODE_MARK: Final = "node"
@@ -140,6 +141,8 @@ class Report:
     primary_silent_ms: int = 0
     # From a member that cannot reach a quorum itself: its proposal to replace the primary.
     candidacy: Record | None = None
+    # From a member that misses the primary of this shard, and would take over: the offset of its data.
+    offered_offset: int = -1
 
 
 @attrs.frozen

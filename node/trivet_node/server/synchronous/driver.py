@@ -25,7 +25,6 @@ from trivet_node.server import cluster
 from trivet_node.server.connections.pause import PausedWait
 from trivet_node.server.execution import receipts
 from trivet_node.server.failover import failover, recovery, roles
-from trivet_node.server.persistence import full_disk
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
 from trivet_node.server.synchronous import (
@@ -165,7 +164,7 @@ def tick(server: Server) -> None:
 
 
 def _take_over_if_due(server: Server) -> None:
-    if watch.has_primary_failed(server, facts.now_ms(server)) and not full_disk.disk_error(server):
+    if watch.has_primary_failed(server, facts.now_ms(server)):
         if not server.synchronous.in_sync.is_member():
             server.synchronous.voting.learn_addition()
         else:

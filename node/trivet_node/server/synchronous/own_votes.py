@@ -6,7 +6,7 @@ from typing import Final
 from trivet_node.cluster.effects import Disconnect
 from trivet_node.server import cluster
 from trivet_node.server.state import Server
-from trivet_node.server.synchronous import bus, facts
+from trivet_node.server.synchronous import bus, facts, watch
 from trivet_node.server.synchronous.machine.voter import MEMBER_LINK, OWN_LINK, DueReport
 from trivet_wire.host.steps import declare_step
 from trivet_wire.record.messages import Report, Request, encode
@@ -36,7 +36,8 @@ def receive(server: Server, link: int, shard_id: str, request: Request, primary_
 def report_to_myself(server: Server, silent_ms: int = 0) -> None:
     """Give this node's own vote to its machine. That may decide a version, so no command must be half done."""
     machine = server.synchronous
-    if machine.voter.note_facts((machine.in_sync.myself.node, bus.limits(server), machine.candidacy())):
+    told = (machine.in_sync.myself.node, bus.limits(server), machine.candidacy(), watch.offered_offset(server))
+    if machine.voter.note_facts(told):
         _report(server, {})
     for due in machine.voter.take_reports(is_own=True):
         if machine.needs_own_vote():
@@ -99,7 +100,7 @@ def _report(server: Server, silences_ms: dict[int, int]) -> None:
 
 def _report_of(server: Server, due: DueReport, silent_ms: int) -> Report:
     down_after_ms, derives_limits = bus.limits(server)
-    is_current = due.link == MEMBER_LINK and due.vote.decided == server.synchronous.in_sync.configuration
+    is_current = due.vote.decided == server.synchronous.in_sync.configuration
     return Report(
         own_name(server),
         due.vote,
@@ -109,7 +110,8 @@ def _report_of(server: Server, due: DueReport, silent_ms: int) -> Report:
         watermark=due.watermark,
         member=server.synchronous.in_sync.myself.node,
         primary_silent_ms=silent_ms,
-        candidacy=server.synchronous.candidacy() if is_current else None,
+        candidacy=server.synchronous.candidacy() if is_current and due.link == MEMBER_LINK else None,
+        offered_offset=watch.offered_offset(server) if is_current else -1,
     )
 
 

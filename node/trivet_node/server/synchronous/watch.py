@@ -3,6 +3,7 @@
 from functools import partial
 
 from trivet_node.cluster.nodes import NEVER
+from trivet_node.server.persistence import full_disk
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import bus
 from trivet_node.server.synchronous.machine.in_sync_set import State
@@ -59,13 +60,23 @@ def alert_nodes(server: Server) -> bool:
 
 
 def has_primary_failed(server: Server, now_ms: int) -> bool:
-    """Return whether the nodes that vote have confirmed this member's suspicion."""
+    """Return whether the nodes that vote have confirmed this member's suspicion, so that it must take over."""
     suspicion, link, (down_after_ms, _) = server.synchronous.suspicion, server.role.link, bus.limits(server)
     if suspicion is None or link is None or not _misses_primary(server):
         return False
     # When a whole cluster starts, some primaries are a little later than their replicas.
     may_be_starting = not link.has_had_stream() and suspicion.lasts_ms(now_ms) < down_after_ms
-    return not may_be_starting and suspicion.has_failed(_derived_limit_ms(server), down_after_ms, now_ms)
+    # A node that has only its files cannot know whether they are an older copy: the watermark lacks the last writes.
+    may_be_outdated = not link.has_had_stream() and server.synchronous.voting.best_offer() > offered_offset(server) >= 0
+    may_take_over = not (may_be_starting or may_be_outdated or full_disk.disk_error(server))
+    return may_take_over and suspicion.has_failed(_derived_limit_ms(server), down_after_ms, now_ms)
+
+
+def offered_offset(server: Server) -> int:
+    """Return the offset of this member's data if it would take over from a primary that has failed; otherwise -1."""
+    machine = server.synchronous
+    is_ready = machine.suspicion is not None and machine.in_sync.is_member() and not full_disk.disk_error(server)
+    return server.replication.history.offset if is_ready else -1
 
 
 def _misses_primary(server: Server) -> bool:

@@ -206,6 +206,11 @@ class Voting:
         votes = [report.vote for report in self._connections().values()]
         return [vote.accepted for vote in votes if vote.accepted is not None and vote.decided == self.decided()]
 
+    def best_offer(self) -> int:
+        """Return the greatest offset with which a connected member would take over; -1 if none would."""
+        reports = [one for one in self._latest(of_nodes=True) if one.vote.decided == self.decided()]
+        return max((one.offered_offset for one in reports), default=-1)
+
     def has_majority(self, *, as_primary: bool = False) -> bool:
         """With `as_primary`, voters do not count if they see another process work as the record's primary."""
         reports = [one for one in self.reports() if not as_primary or one.working_primary in ("", self._run_id)]
