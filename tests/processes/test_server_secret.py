@@ -72,6 +72,17 @@ def test_only_an_administrator_who_names_the_secret_reads_it(server):
         assert SECRET not in str(ask(server, *request))
 
 
+def test_only_an_administrator_reads_passwords(server):
+    of_node = ("requirepass", "masterauth", "cluster-secret", "cluster-secret-previous")
+    names = of_node if server.config == ("CONFIG",) else ("sentinel-pass",)
+    for name in names:
+        assert ask(server, *server.config, "SET", name, "sesame") == b"OK"
+        assert ask(server, *server.config, "GET", name) == [name.encode(), b"sesame"]
+    ask(server, "ACL", "SETUSER", "monitor", "on", ">word", "+@all", "-acl")
+    shown = ask(server, *server.config, "GET", "*", *map(str.upper, names), "primaryauth", login=("monitor", "word"))
+    assert (b"loglevel" in shown, b"sesame" in shown) == (True, False)
+
+
 def test_the_slow_log_and_monitors_do_not_show_it(tmp_path, stack):
     node = stack.enter_context(start_trivet_node(tmp_path, "--slowlog-log-slower-than", "0"))
     with redis.Redis(HOST, node.port).monitor() as monitor:

@@ -112,6 +112,8 @@ def _config_get(options: Options, client: Client, patterns: list[bytes]) -> None
     # As on a node, no pattern finds the secret.
     if SERVER_SECRET.encode() not in map(bytes.lower, patterns) or not may_read_secret(client.user):
         names.pop(SERVER_SECRET, None)
+    if not may_read_secret(client.user):
+        names.pop("sentinel-pass", None)
     client.reply.map(len(names))
     for name in names:
         value = getattr(options, name.replace("-", "_"))

@@ -32,7 +32,7 @@ def parse_auth(users: Users, arguments: list[bytes]) -> tuple[bytes, bytes]:
 
 
 def may_read_secret(user: User | None) -> bool:
-    """`server-secret` gives all rights, so only a user who could give itself all rights may read it."""
+    """A secret or a password can give all rights, so only a user who could give itself all rights may read one."""
     return user is None or user.check(AccessRequest("acl|setuser", [b"ACL", b"SETUSER"])) is None
 
 

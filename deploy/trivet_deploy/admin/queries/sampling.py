@@ -46,7 +46,7 @@ _NODE_REQUESTS: Final = (
     ("CLUSTER", "NODES"),
     ("LATENCY", "HISTOGRAM"),
     ("CONFIG", "GET", *SETTINGS),
-    ("CONFIG", "GET", "requirepass", "masterauth", "cluster-secret*", "tls-cluster", "tls-allow-plain"),
+    ("CONFIG", "GET", "cluster-secret-required", "tls-cluster", "tls-allow-plain"),
     ("ACL", "LIST"),
 )
 # The fields of INFO that tables, metrics and rules need of each node.
@@ -171,7 +171,7 @@ async def _ask_node_fully(server: ServerConnection) -> NodeSample:
         unheard=_unheard_nodes(node, known),
         durations={} if isinstance(latency, ErrorReply) else _durations(latency),
         settings={} if isinstance(settings, ErrorReply) else pairs(settings),
-        has_open_bus=bool(known) and not isinstance(access, ErrorReply) and _has_open_bus(as_dict(access)),
+        has_open_bus=bool(known) and not isinstance(access, ErrorReply) and _has_open_bus(as_dict(access), users),
         users={} if isinstance(users, ErrorReply) else dict(map(user_digest, users)),
     )
 
@@ -195,8 +195,9 @@ def _unheard_nodes(node: ServerSample, known: Sequence[NodeView]) -> frozenset[A
     return frozenset([*peers, *(Address(link["ip"], int(link["port"])) for link in silent)])
 
 
-def _has_open_bus(settings: dict[bytes, bytes]) -> bool:
-    has_password = bool(settings.get(b"requirepass") or settings.get(b"masterauth"))
+def _has_open_bus(settings: dict[bytes, bytes], users: Reply) -> bool:
+    lines = map(bytes.split, users if isinstance(users, list) else ())
+    has_password = not any({b"on", b"nopass"} <= set(words) for words in lines if words[1] == b"default")
     # The password stands in for a missing secret.
     needs_secret = settings.get(b"cluster-secret-required") == b"yes"
     needs_tls = settings.get(b"tls-cluster") == b"yes" and settings.get(b"tls-allow-plain") != b"yes"

@@ -16,6 +16,7 @@ from trivet_node.config.settings import SETTINGS
 from trivet_node.metrics.counters import Stats
 from trivet_node.server.config import apply_settings
 from trivet_node.server.connections import shared_events
+from trivet_node.server.monitoring.redaction import SECRET_SETTINGS
 from trivet_node.server.persistence import aof, aof_history
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
@@ -27,7 +28,6 @@ from trivet_wire.acl.users import DEFAULT, password_rules
 from trivet_wire.commands.connection import may_read_secret
 from trivet_wire.config_text import to_bytes, to_text
 from trivet_wire.glob import glob_match
-from trivet_wire.server_secret import SERVER_SECRET
 
 _GLOB_MARKS: Final = b"*?["
 # The attributes of settings that stay the same until the data is loaded.
@@ -47,8 +47,8 @@ def get(server: Server, client: Client, arguments: list[bytes]) -> None:
         for name, row in SETTINGS.items():
             if not row.hidden and (pattern == b"*" or glob_match(pattern.lower(), name.encode())):
                 found.setdefault(name, (name.encode(), row))
-    if SERVER_SECRET in found and not may_read_secret(client.user):
-        del found[SERVER_SECRET]
+    if not may_read_secret(client.user):
+        found = {name: each for name, each in found.items() if name.encode() not in SECRET_SETTINGS}
     client.reply.map(len(found))
     for shown, row in found.values():
         client.reply.bulk(shown)

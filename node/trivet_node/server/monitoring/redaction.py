@@ -9,13 +9,14 @@ from typing import Final
 from trivet_node.command import Command
 
 _HIDDEN: Final = b"(redacted)"
-# CONFIG SET takes pairs of a name and a value from this argument on. The values of these settings are hidden.
-_HIDDEN_SETTINGS: Final = frozenset(
+SECRET_SETTINGS: Final = frozenset(
     [
-        *(b"masterauth", b"masteruser", b"requirepass", b"cluster-secret", b"cluster-secret-previous"),
-        *(b"primaryauth", b"primaryuser", b"tls-key-file-pass", b"tls-client-key-file-pass", b"server-secret"),
+        *(b"masterauth", b"primaryauth", b"requirepass", b"cluster-secret", b"cluster-secret-previous"),
+        *(b"tls-key-file-pass", b"tls-client-key-file-pass", b"server-secret"),
     ]
 )
+_HIDDEN_SETTINGS: Final = SECRET_SETTINGS | {b"masteruser", b"primaryuser"}
+# CONFIG SET takes pairs of a name and a value from this argument on.
 _FIRST_SETTING: Final = 2
 # For each command, how many arguments are hidden after which word.
 _HIDDEN_AFTER: Final[dict[str, dict[bytes, int]]] = {
