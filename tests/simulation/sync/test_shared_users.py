@@ -147,6 +147,23 @@ def test_a_login_with_a_revoked_password_ends_when_the_node_catches_up(simulate)
     assert b"user=shop" not in system.call(replica, "CLIENT", "LIST")
 
 
+def test_a_change_on_a_node_that_is_behind_does_not_keep_a_login_with_a_revoked_password(simulate):
+    system = sharing(simulate(PAIR))
+    primary, replica = system.nodes
+    demand(system, primary, "ACL", "SETUSER", "shop", ">old", *RIGHTS)
+    replica.kill()
+    demand(system, primary, "ACL", "SETUSER", "shop", "resetpass", ">new")
+    repair = system.world.cut([replica], system.servers)
+    replica.start()
+    system.expect(lambda: replica.is_ready, "its start")
+    stay_logged_in(system, replica, "shop", "old")
+    # The node accepts a change as soon as it reaches most voters, which is just before it has their users.
+    repair()
+    assert system.world.run_until(replica.server.synchronous.voting.has_majority, 5000, 0.01)
+    demand(system, replica, "ACL", "SETUSER", "shop", "resetpass", ">third")
+    assert b"user=shop" not in system.call(replica, "CLIENT", "LIST")
+
+
 @in_each_layout
 def test_a_node_that_was_cut_off_catches_up_within_a_second(simulate, shape):
     system = sharing(simulate(shape))

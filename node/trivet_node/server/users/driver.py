@@ -85,8 +85,12 @@ def _step(server: Server) -> None:
     was_behind, clients = machine.is_behind, _clients(server)
     was_outdated = was_behind or not machine.state.is_shared
     outgoing = machine.step(_facts(server, clients), partial(lines.lines_of, server.users))
-    if machine.take_news() and local.put_into_effect(server, machine.effective(), checks_logins=was_outdated):
+    changed = local.put_into_effect(server, machine.effective()) if machine.take_news() else set()
+    if changed:
         server.log.notice("The shared users have changed")
+    if was_outdated:
+        # A change that this node has run meanwhile can hide what it had missed.
+        local.end_logins(server, changed | (machine.take_missed_users() if was_behind else set()))
     for peer, message in outgoing:
         _send(server, clients.get(peer), peer, message)
     local.save_state(server)

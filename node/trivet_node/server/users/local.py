@@ -17,29 +17,33 @@ from trivet_wire.acl.users import User, Users
 from trivet_wire.config_text import to_bytes
 
 
-def put_into_effect(server: Server, wanted: Lines, *, checks_logins: bool = False) -> bool:
-    """Make these the node's users, as ACL SETUSER and DELUSER would. Return whether that has changed anything.
-
-    With `checks_logins`, the clients of a changed user must log in again: they may have used a revoked password.
-    """
+def put_into_effect(server: Server, wanted: Lines) -> set[str]:
+    """Make these the node's users, as ACL SETUSER and DELUSER would. Return the names of those that have changed."""
     users = server.users
     names = lines.differing(lines.lines_of(users), wanted)
     if not names:
-        return False
+        return names
     send_broadcasts(server)
     changed = [_define(server, name, wanted[name]) for name in sorted(names & wanted.keys())]
     removed = [user for name in sorted(names - wanted.keys()) if (user := users.delete(unquote_to_bytes(name)))]
     acl.update_clients(server)
     for client in acl.clients_of(server, changed):
-        is_checked = checks_logins and client.flags & (PRIMARY | REPLICA | SENTINEL) == 0
-        if is_checked or not may_keep_subscriptions(client):
+        if not may_keep_subscriptions(client):
             server.close_client(client, CLOSE_NOW)
     for client in acl.clients_of(server, removed):
         server.close_client(client, CLOSE_NOW)
     if users.default.needs_no_password or not users.default.accepts(to_bytes(server.config.requirepass)):
         # CONFIG REWRITE must not store a revoked password.
         server.config.requirepass = ""
-    return True
+    return names
+
+
+def end_logins(server: Server, names: set[str]) -> None:
+    """Close the clients of these users, because they may have logged in with a password that was revoked already."""
+    users = [user for name in sorted(names) if (user := server.users.find(unquote_to_bytes(name)))]
+    for client in acl.clients_of(server, users):
+        if client.flags & (PRIMARY | REPLICA | SENTINEL) == 0:
+            server.close_client(client, CLOSE_NOW)
 
 
 def _define(server: Server, name: str, rules: str) -> User:

@@ -25,7 +25,7 @@ import attrs
 
 from trivet_node.server.users import edits
 from trivet_node.server.users.edits import Configured
-from trivet_node.server.users.lines import Edit, Lines, digest, packed, patch, size_of, unpacked
+from trivet_node.server.users.lines import Edit, Lines, differing, digest, packed, patch, size_of, unpacked
 from trivet_wire.json_messages import convert, fields_of, load_checked, with_checksum
 from trivet_wire.record import acceptor
 from trivet_wire.record.messages import (
@@ -134,6 +134,8 @@ class SharedUsers:
         self.changes: list[Change] = []
         # This node has not caught up since its start.
         self.is_behind = False
+        # While it is behind: the users of the version that it had at its start, or at the last step.
+        self._users_before: tuple[str, ...] = ()
         # Why this node keeps its own users although it may share them.
         self.obstacle = ""
         # The time of the next step, apart from those after a change of the node.
@@ -172,7 +174,7 @@ class SharedUsers:
         self._reference, self._configured = edits.after_start(saved.configured, self._configured, decided.users)
         if saved.is_shared:
             self._share(configured)
-            self.is_behind = True
+            self.is_behind, self._users_before = True, decided.users
 
     def follow_settings(self, may_share: bool) -> None:
         """The next command must find the new state, and cannot wait for a step."""
@@ -226,6 +228,11 @@ class SharedUsers:
         before, self._applied = self._applied, (self.decided(), self.open_changes()) if self.state.is_shared else None
         self._in_effect = self.decided() if self.state.is_shared else None
         return self._applied not in (None, before)
+
+    def take_missed_users(self) -> set[str]:
+        """Return the names of the users that have changed since the start, or since the last call."""
+        before, self._users_before = self._users_before, users_of(self.decided())
+        return differing(unpacked(before), unpacked(self._users_before))
 
     def take_auto_save(self) -> bool:
         """Return whether to save the users in the node's other files now. This file has them then."""
