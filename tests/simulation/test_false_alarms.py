@@ -41,6 +41,19 @@ def on_step(system, step, action):
     system.world.step_watchers.append(watch)
 
 
+def test_the_source_of_a_slot_waits_long_for_a_target_with_a_slow_disk(simulate):
+    """Both nodes claim the slot meanwhile. `served()` leaves it out for the source, which holds its requests."""
+    system = simulate(Deployment(shards=2))
+    (source, _), (target, _) = system.shards
+    step = "slot move: the target has announced its claim, which its replicas lack"
+    on_step(system, step, lambda: setattr(target.storage, "sync_ms", 4000))
+    demand(system, source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.state.myself.id)
+    system.expect(lambda: source.state.myself.slots & target.state.myself.slots, "the claim")
+    system.world.run(7000)
+    assert source.state.myself.slots & target.state.myself.slots
+    assert not served(source) & served(target)
+
+
 def test_a_node_ends_before_it_has_read_its_cluster_state(simulate):
     """`SimulatedNode.state` is then that of the process before."""
     system = simulate(VOTING)

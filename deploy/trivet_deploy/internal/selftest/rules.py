@@ -42,7 +42,9 @@ def served(node: SimulatedNode) -> int:
         return 0
     if node.server.cluster is None:
         return 0 if recovery.is_under_way(node.server) else -1
-    return node.state.myself.slots if node.state.healthy and not node.state.must_hold_writes() else 0
+    # An invariant of the node checks that it holds the requests on the slots that it has offered to a target.
+    slots = node.state.myself.slots & ~sum(node.state.table.offers.values())
+    return slots if node.state.healthy and not node.state.must_hold_writes() else 0
 
 
 class _Rules:
