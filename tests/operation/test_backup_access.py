@@ -108,6 +108,7 @@ def test_a_waiting_primary_is_not_saved_if_its_successor_answers(site: Site, tmp
     site.call(successor.address, "SET", "later", 1)
     kill(site, *site.plan.sentinels)
     # Without this right, the former primary cannot learn from its successor that it was replaced.
+    site.call(successor.address, "CONFIG", "SET", "acl-shared", "no", "server-secret", "")
     site.call(successor.address, "ACL", "SETUSER", "default", "-replconf")
     restart(site, former)
     wait_until_waiting(site, former)

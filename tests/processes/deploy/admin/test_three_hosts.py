@@ -160,8 +160,9 @@ def test_a_new_host_gets_the_users_but_a_deleted_user_does_not_return(hosts):
         assert send(node, *APP) == send(node, "CONFIG", "SET", "notify-keyspace-events", "Ex") == b"OK"
     hosts.destroy("a")
     hosts.install("a")
-    hosts.wait_for("b", {"users"})
+    wait_until(lambda: send(new, "PING", login=("app", "word")) == b"PONG", 30, "the new node has the shared users")
     with hosts.upkeep():
+        wait_until(lambda: send(new, "CONFIG", "GET", "notify-keyspace-events")[1], 30, "it has the settings, too")
         hosts.wait_for("b", set())
     primary = next(node for node in hosts.nodes if send(node, "ROLE")[0] == b"master")
     assert send(primary, "FAILOVER", "TO", *new.split(":")) == b"OK"
