@@ -160,10 +160,11 @@ def _store(folder: Path, new: str) -> None:
 
 
 def _report(outcome: Outcome) -> None:
+    subject = "1 server accepts" if len(outcome.changed) == 1 else f"{len(outcome.changed)} servers accept"
     if outcome.changed and outcome.has_old_password:
-        echo(f"{len(outcome.changed)} servers accept the new password, and the old until `trivet password drop-old`")
+        echo(f"{subject} the new password, and the old until `trivet password drop-old`")
     elif outcome.changed:
-        echo(f"{len(outcome.changed)} servers accept only the new password")
+        echo(f"{subject} only the new password")
     for address in outcome.catching_up:
         echo(f"{address} does not answer, and gets the change from the other nodes when it returns")
     if outcome.lacking:

@@ -22,6 +22,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.model.info import ASYNC
+from trivet_wire.acl.users import password_hash
 from trivet_wire.config_text import config_line, lines_of, option_lines, to_bytes, to_text, words_of
 
 Variables = Mapping[str, str]
@@ -278,7 +279,7 @@ def _with_password(user: str, password: str) -> str:
 def _hashed(rule: str) -> str:
     """Return a rule of a user without a password in plain text, which can have spaces. An ACL file has no quotes."""
     sign = {">": "#", "<": "!"}.get(rule[:1])
-    return sign + hashlib.sha256(to_bytes(rule[1:])).hexdigest() if sign else rule
+    return sign + password_hash(to_bytes(rule[1:])).decode() if sign else rule
 
 
 def _is_user(line: str) -> bool:

@@ -2,7 +2,6 @@
 
 import hashlib
 import json
-import os
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
@@ -18,7 +17,6 @@ MANIFEST: Final = "manifest.json"
 # Earlier releases ignore the field `users`, so it needs no new format.
 _FORMAT: Final = 1
 _USERS_FILE: Final = "users.acl"
-_ONLY_OWNER: Final = 0o600
 
 
 def write_manifest(
@@ -33,11 +31,7 @@ def write_manifest(
     }
     if users is not None:
         text = b"".join(users[name] + b"\n" for name in sorted(users))
-        (directory / _USERS_FILE).touch(_ONLY_OWNER)
-        with (directory / _USERS_FILE).open("wb") as file:
-            file.write(text)
-            file.flush()
-            os.fsync(file.fileno())
+        replace_file(directory / _USERS_FILE, [text])
         document["users"] = {"file": _USERS_FILE, "sha256": hashlib.sha256(text).hexdigest()}
     replace_file(directory / MANIFEST, [json.dumps(document, indent=2).encode(), b"\n"])
 

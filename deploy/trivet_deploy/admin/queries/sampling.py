@@ -46,7 +46,7 @@ _NODE_REQUESTS: Final = (
     ("CLUSTER", "NODES"),
     ("LATENCY", "HISTOGRAM"),
     ("CONFIG", "GET", *SETTINGS),
-    ("CONFIG", "GET", "cluster-secret-required", "tls-cluster", "tls-allow-plain"),
+    ("CONFIG", "GET", "masterauth", "cluster-secret-required", "tls-cluster", "tls-allow-plain"),
     ("ACL", "LIST"),
 )
 # The fields of INFO that tables, metrics and rules need of each node.
@@ -197,7 +197,8 @@ def _unheard_nodes(node: ServerSample, known: Sequence[NodeView]) -> frozenset[A
 
 def _has_open_bus(settings: dict[bytes, bytes], users: Reply) -> bool:
     lines = map(bytes.split, users if isinstance(users, list) else ())
-    has_password = not any({b"on", b"nopass"} <= set(words) for words in lines if words[1] == b"default")
+    needs_no_login = any({b"on", b"nopass"} <= set(words) for words in lines if words[1] == b"default")
+    has_password = not needs_no_login or bool(settings.get(b"masterauth"))
     # The password stands in for a missing secret.
     needs_secret = settings.get(b"cluster-secret-required") == b"yes"
     needs_tls = settings.get(b"tls-cluster") == b"yes" and settings.get(b"tls-allow-plain") != b"yes"
