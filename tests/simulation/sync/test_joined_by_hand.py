@@ -397,3 +397,27 @@ def test_an_operator_promotes_a_primary_that_has_restarted_without_its_sentinels
     assert increment(system, primary) == 2
     system.wait_until_whole(without=frozenset(system.sentinels))
     assert system.call(replica, "GET", KEY) == b"2"
+
+
+@pytest.mark.parametrize("fault", ["cut", "restart"])
+def test_sentinels_that_are_away_for_long_do_not_end_the_mode(simulate, fault):
+    """Their subscriptions outlast their votes, and return before them."""
+    system = simulate(BY_HAND)
+    repair = system.world.cut(system.sentinels, system.nodes)
+    for each in system.sentinels if fault == "restart" else ():
+        each.kill()
+        each.start()
+    system.world.run(25_000)
+    repair()
+    system.world.run(5000)
+    assert not any(logged_at(node, "Synchronous replication has ended") for node in system.nodes)
+
+
+def test_the_mode_ends_when_only_sentinels_that_cannot_vote_watch_the_shard(simulate):
+    system = simulate(BY_HAND)
+    demand(system, system.nodes[0], "ACL", "SETUSER", "watcher", "on", ">word", "allchannels", "+@all", "-replconf")
+    for each in system.sentinels:
+        demand(system, each, "SENTINEL", "SET", GROUP, "auth-user", "watcher", "auth-pass", "word")
+        each.kill()
+        each.start()
+    system.expect(lambda: logged_at(system.nodes[0], "Synchronous replication has ended"), "the end", 10_000)

@@ -11,6 +11,7 @@ does not serve at once, and empty. Otherwise the file stays one that Redis can r
 
 from typing import Final
 
+from trivet_node.clients.client import Client
 from trivet_node.cluster.nodes import same_shard
 from trivet_node.cluster.options import IN_SYNC
 from trivet_node.config.in_sync import sync_conflict
@@ -23,6 +24,8 @@ from trivet_wire.pushes import HELLO_CHANNEL
 
 # An obstacle is logged when it has lasted for this time. Most end sooner, while the servers find each other.
 _LOGGED_AFTER_MS: Final = 5000
+# A sentinel sends something each second. One that votes offers that well within this time after it has connected.
+_OFFER_MS: Final = 3000
 _CONNECTION_PREFIX: Final = b"sentinel-"
 _SHORT_ID_LENGTH: Final = 8
 _NO_REPLICA: Final = "this primary has no replica"
@@ -66,7 +69,7 @@ def gives_way(server: Server, now_ms: int) -> bool:
         return True
     if server.cluster is not None and voting.has_node_voters():
         return not bus.has_enough_nodes(server.cluster.state)
-    return voting.lacks_voters_for_long() and _other_sentinels(server) != 0
+    return voting.lacks_voters_for_long() and _is_watched_without_votes(server, now_ms)
 
 
 def why_no_member(replica: Replica) -> str:
@@ -114,7 +117,7 @@ def _obstacle_of_nodes(server: Server) -> str:
 
 def _obstacle_of_voters(server: Server, now_ms: int) -> str:
     voting = server.synchronous.voting
-    if count := _other_sentinels(server):
+    if count := len(_other_sentinels(server)):
         return f"{count} of its sentinels are those of Redis or Valkey or have connected without the right to REPLCONF"
     if any(report.replaces_voters is None for report in voting.sentinels()):
         return "a sentinel is Trivet 0.11"
@@ -124,8 +127,22 @@ def _obstacle_of_voters(server: Server, now_ms: int) -> str:
     return obstacle or voting.first_obstacle(now_ms)
 
 
-def _other_sentinels(server: Server) -> int:
-    """Return how many sentinels listen to this node's hello messages, and do not offer their vote."""
+def _other_sentinels(server: Server) -> set[bytes]:
+    """Return the short IDs of the sentinels that listen to this node's hello messages, and do not offer their vote."""
     listeners = server.pubsub.channels.subscribers.get(HELLO_CHANNEL.encode(), {}).values()
-    names = {one.name.removeprefix(_CONNECTION_PREFIX)[:_SHORT_ID_LENGTH] for one in listeners if one.is_sentinel()}
-    return len(names - {one.voter[:_SHORT_ID_LENGTH].encode() for one in server.synchronous.voting.sentinels()})
+    names = {_short_id(one) for one in listeners if one.is_sentinel()}
+    return names - {one.voter[:_SHORT_ID_LENGTH].encode() for one in server.synchronous.voting.sentinels()}
+
+
+def _is_watched_without_votes(server: Server, now_ms: int) -> bool:
+    """A subscription proves nothing: that of a voter stays open during a cut, and returns before its vote does."""
+    others = _other_sentinels(server)
+    return bool(others) and any(
+        one.is_sentinel() and now_ms - one.last_active_ms < _OFFER_MS < one.last_active_ms - one.created_ms
+        for one in server.clients.values()
+        if _short_id(one) in others and not one.channels
+    )
+
+
+def _short_id(sentinel: Client) -> bytes:
+    return sentinel.name.removeprefix(_CONNECTION_PREFIX)[:_SHORT_ID_LENGTH]
