@@ -531,6 +531,8 @@ def _apply(server: Server, effect: ServerEffect) -> None:
     elif isinstance(effect, BecomeReplica):
         roles.become_replica(server, effect.host, effect.port, Cause.CLUSTER, effect.shard_id)
         imports.end_after_demotion(server)
+        if server.cluster is not None:
+            fencing.drop_doubts(server, server.cluster.state)
     elif isinstance(effect, BecomePrimary):
         has_foreign_data = server.role.has_foreign_data()
         roles.become_primary(server, Cause.CLUSTER)

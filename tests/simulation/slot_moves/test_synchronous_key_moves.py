@@ -5,6 +5,7 @@ import errno
 import pytest
 
 from tests.simulation.operating import KEY, demand, pipeline
+from tests.simulation.sync.stage import leads
 from trivet_deploy.internal.selftest.rules import watch_rules
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT
@@ -115,3 +116,27 @@ def test_a_successor_takes_the_slot_that_the_lost_target_has_claimed_in_the_same
     system.expect(lambda: not source.claims(SLOT), "the late claim")
     system.wait_until_whole(without=frozenset([target]))
     assert system.call(successor, "GET", KEY) == b"moved"
+
+
+def test_a_source_that_leads_again_does_not_discard_a_key_that_its_successor_has_moved(simulate):
+    """It has doubted the key, because its own MIGRATE had failed."""
+    system = simulate(Deployment(shards=2, appendfsync="always"))
+    (source, successor), (target, _) = system.shards
+    demand(system, source, "SET", KEY, "value")
+    open_slot(system, source, target)
+    repairs = []
+
+    def cut():
+        repairs.append(system.world.cut([source], system.servers))
+
+    at_step(system, "key move: MIGRATE is about to send the keys", cut)
+    system.operator.begin(system.operator.call(source, "MIGRATE", target.address, NODE_PORT, KEY, 0, 700))
+    system.expect(lambda: leads(successor) and source.server.key_discard, "the failover, and the request to discard")
+    repairs.pop()()
+    system.expect(lambda: not source.is_primary and source.server.synchronous.in_sync.is_member(), "its return")
+    open_slot(system, successor, target)
+    assert migrate(system, successor, target) == b"OK"
+    successor.kill()
+    system.expect(lambda: leads(source), "the second failover")
+    system.world.run(3000)
+    assert pipeline(system, target, ("ASKING",), ("GET", KEY)) == [b"OK", b"value"]

@@ -2,6 +2,7 @@
 
 the source    request()                     MIGRATE is about to send keys
               doubt(), doubt_all()          a MIGRATE has failed; this node has become a primary
+              drop_doubts()                 this node has become a replica
               tick()                        connects to the target if keys are in doubt
               next_request(), handle_reply(), end()   that connection, which is Server.key_discard
 the target    accept(), discard()           a FENCE has arrived
@@ -67,6 +68,12 @@ def doubt_all(server: Server, state: ClusterState) -> None:
             doubt(state, database.index, keys_in_slot(database, slot, int(database.table.slot_sizes[slot])))
 
 
+def drop_doubts(server: Server, state: ClusterState) -> None:
+    """The successor may move the keys. If this node leads again later, it must not discard their only copies."""
+    end(server)
+    state.key_moves.doubted = {}
+
+
 def tick(server: Server, state: ClusterState) -> None:
     """Connect to the target of keys that are in doubt."""
     moves = state.key_moves
@@ -77,7 +84,7 @@ def tick(server: Server, state: ClusterState) -> None:
         end(server)
     if not moves.doubted:
         return
-    migrating = state.table.migrating if state.myself.is_primary() else {}
+    migrating = state.table.migrating
     moves.doubted = {slot: entries for slot, entries in moves.doubted.items() if slot in migrating}
     if not moves.doubted or not _is_primary_for_certain(server, state):
         return
