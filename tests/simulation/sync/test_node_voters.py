@@ -10,6 +10,7 @@ from tests.simulation.sync.stage import leads
 from trivet_deploy.internal.selftest.system import Deployment, System
 from trivet_deploy.model.settings import Configuration, Purpose, Shape
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedSentinel
+from trivet_node.server.synchronous.watch import offered_offset
 from trivet_wire.record.messages import voter_id
 
 pytestmark = pytest.mark.long
@@ -442,6 +443,11 @@ def test_an_older_copy_does_not_win_against_a_running_member(simulate, position,
     system.expect(lambda: any(map(leads, replicas)), "a failover", 20_000)
     system.world.run(3000)
     assert increment(system, next(filter(leads, replicas))) == 3
+
+
+def test_a_member_that_has_taken_over_offers_no_offset(system):
+    """Each of its writes would otherwise cause a report to all nodes."""
+    assert offered_offset(fail_over(system).server) == -1
 
 
 def test_a_restarted_member_does_not_wait_for_one_with_more_data_that_would_never_take_over(simulate):

@@ -75,7 +75,8 @@ def has_primary_failed(server: Server, now_ms: int) -> bool:
 def offered_offset(server: Server) -> int:
     """Return the offset of this member's data if it would take over from a primary that has failed; otherwise -1."""
     machine = server.synchronous
-    is_ready = machine.suspicion is not None and machine.in_sync.is_member() and not full_disk.disk_error(server)
+    is_waiting = machine.suspicion is not None and server.role.is_replica
+    is_ready = is_waiting and machine.in_sync.is_member() and not full_disk.disk_error(server)
     return server.replication.history.offset if is_ready else -1
 
 
