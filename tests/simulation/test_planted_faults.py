@@ -4,12 +4,16 @@ import contextlib
 
 import pytest
 
+from tests.simulation.checking import loaded
 from tests.simulation.failover_rules import Witness, voting_cluster
+from trivet_deploy.internal.selftest.load.users import UserChanges
 from trivet_deploy.internal.selftest.rules import served
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_node.cluster import confirmation
 from trivet_node.cluster.slot_export import PAUSED, WAITS_TO_PAUSE
 from trivet_node.server import cluster
 from trivet_node.server.slot_migration import exports
+from trivet_node.server.users import local
 
 pytestmark = [pytest.mark.long, pytest.mark.parametrize("is_broken", [False, True])]
 
@@ -96,3 +100,19 @@ def test_slots_move_before_the_last_writes(witness, monkeypatch, is_broken):
             system.expect(lambda target=target: target.claims(0) and not system.defect(), "the new owner", 3000)
             source, target = target, source
         witness.settle()
+
+
+@pytest.mark.interpreted
+def test_a_replica_of_a_current_primary_keeps_a_revoked_password(simulate, monkeypatch, is_broken):
+    system = simulate(Deployment())
+    UserChanges(system, loaded(system).conditions)
+    system.expect(lambda: all(node.server.users.find(b"application") for node in system.nodes), "the user")
+    put_into_effect = local.put_into_effect
+
+    def only_on_primary(server, wanted):
+        return put_into_effect(server, wanted) if server.role.is_primary else set()
+
+    if is_broken:
+        monkeypatch.setattr(local, "put_into_effect", only_on_primary)
+    with found(is_broken, "revoked password: a2 serves data"):
+        system.world.run(6000)

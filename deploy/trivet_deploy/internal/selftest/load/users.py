@@ -1,7 +1,8 @@
 """Changes a user's password again and again, on any node, and tries the passwords that are revoked.
 
 A revoked password may get data only from a node that is still cut off: the same process, with the same role as when the
-change was acknowledged, and while faults last. At the end, all nodes must have the same users, and accept a change.
+change was acknowledged, and while faults last. A replica of such a node is cut off with it, for as long as that node
+lacks the change. At the end, all nodes must have the same users, and accept a change.
 """
 
 import contextlib
@@ -96,7 +97,10 @@ class UserChanges:
                         self._machine.begin(self._try(node, each, trying))
 
     async def _try(self, node: SimulatedNode, revocation: _Revocation, trying: set[SimulatedNode]) -> None:
-        is_excused = self._is_cut_off(node, revocation)
+        link = node.server.role.link
+        sources = [each for each in self._system.nodes if link and each.address == link.host and each.is_ready]
+        outdated = [node, *(each for each in sources if _accepts(each, revocation.password))]
+        is_excused = any(self._is_cut_off(each, revocation) for each in outdated)
         with (
             self._machine.process.cancel_scope(REPLY_LIMIT_MS / MS_PER_S),
             contextlib.suppress(OSError, ConnectionClosed),
