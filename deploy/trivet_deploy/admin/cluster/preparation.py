@@ -152,6 +152,8 @@ async def _save(cluster: ClusterConnections, needs: Needs) -> None:
 async def _ask(cluster: ClusterConnections, address: Address) -> _Node:
     server = cluster.connection(address)
     settings = {name.decode(): value for name, value in as_dict(await server.call("CONFIG", "GET", "*")).items()}
+    if "requirepass" not in settings:
+        raise ClusterProblem(f"{address} does not show its passwords to this user. Give it the right +acl|setuser")
     if (secret := await server_secret.ask_secret(server)) is not None:
         settings[SERVER_SECRET] = secret
     info = info_fields(await server.call("INFO", "server")) | info_fields(await server.call("INFO", "replication"))

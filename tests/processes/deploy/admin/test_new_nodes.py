@@ -34,6 +34,12 @@ def trivet(*arguments, status=0):
     return result.output
 
 
+def test_a_user_who_may_not_read_passwords_is_told_the_right(member, tmp_path):
+    member.call("ACL", "SETUSER", "default", "-acl|setuser")
+    with start_node(tmp_path, *OPTIONS) as new:
+        assert "the right +acl|setuser" in trivet("add-node", new, member, status=1)
+
+
 def test_nodes_that_do_not_fit_stay_outside(member, tmp_path):
     for options, reason in {
         ("--cluster-databases", "4"): "Start it with `cluster-databases 1`",
