@@ -274,7 +274,7 @@ def close_stray_clients(sentinel: Sentinel, group: Group, former_primary: Node) 
     The node has closed its clients when it became a replica. But those that asked us again at once got its address
     again, and a client that only reads would never learn that. In a cluster, MOVED tells them.
     """
-    if former_primary.role == "slave" and not group.cluster and active(sentinel, group) is not None:
+    if former_primary.role == "slave" and _guards_readers(sentinel, group):
         orders.send(
             sentinel, former_primary.link, orders.CLOSE_CLIENTS, lambda: former_primary is not group.current_primary()
         )
@@ -282,10 +282,15 @@ def close_stray_clients(sentinel: Sentinel, group: Group, former_primary: Node) 
 
 def expect_late_clients(sentinel: Sentinel, group: Group, node: Node) -> None:
     """Have close_stray_clients() repeated once, for the clients that had the address but no connection yet."""
-    if node.replaced_ms is None or group.cluster or active(sentinel, group) is None:
+    if node.replaced_ms is None or not _guards_readers(sentinel, group):
         node.replaced_ms = None
     elif sentinel.is_due(node.replaced_ms + _CONNECT_MS):
         node.replaced_ms, node.may_have_clients, node.info_sent_ms = None, True, None
+
+
+def _guards_readers(sentinel: Sentinel, group: Group) -> bool:
+    """A record without members counts too: the mode may only have given way to an operator, and then begins anew."""
+    return not group.cluster and decided(sentinel, group) is not None
 
 
 def discover_members(sentinel: Sentinel, group: Group) -> None:

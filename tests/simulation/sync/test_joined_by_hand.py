@@ -421,3 +421,22 @@ def test_the_mode_ends_when_only_sentinels_that_cannot_vote_watch_the_shard(simu
         each.kill()
         each.start()
     system.expect(lambda: logged_at(system.nodes[0], "Synchronous replication has ended"), "the end", 10_000)
+
+
+def test_a_reader_leaves_a_primary_that_an_operator_has_made_a_replica(simulate):
+    """The mode has given way, and the sentinels go on naming that node until their failover."""
+    system = simulate(BY_HAND)
+    former, successor = system.nodes
+    demand(system, former, "REPLICAOF", successor.address, NODE_PORT)
+
+    async def read():
+        async with system.operator.connection(former) as connection:
+            await connection.call("CLIENT", "SETNAME", "reader")
+            await system.operator.sleep(60_000)
+
+    system.operator.begin(read())
+    system.world.run(100)
+    assert b"name=reader" in system.call(former, "CLIENT", "LIST")
+    system.expect(lambda: leads(successor), "the failover", 20_000)
+    system.world.run(3000)
+    assert b"name=reader" not in system.call(former, "CLIENT", "LIST")
