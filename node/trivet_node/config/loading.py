@@ -16,7 +16,7 @@ from typing import Final
 from trivet_node.config.in_sync import sync_conflict
 from trivet_node.config.kinds import SettingError
 from trivet_node.config.options import list_without_effect
-from trivet_node.config.settings import SETTINGS, Config
+from trivet_node.config.settings import SETTINGS, USERS_MARK, Config
 from trivet_wire.acl.newer_names import NEWER_COMMANDS
 from trivet_wire.config_text import is_utf8, lines_of, option_lines, without_secrets, words_of
 from trivet_wire.newer_options import FIXED_OPTIONS, NO_EFFECT_REASONS, OLDER_NAMES, older_value, refusal
@@ -106,6 +106,8 @@ class _Loader:
         """Apply lines of redis.conf. The first line has the number `first`."""
         for number, line in enumerate(lines, first):
             stripped = line.strip(_BLANKS)
+            if stripped.startswith(USERS_MARK) and not self.nesting:
+                self.config.saved_users_version = stripped.removeprefix(USERS_MARK)
             if not stripped or stripped.startswith("#"):
                 continue
             if not is_utf8(stripped):

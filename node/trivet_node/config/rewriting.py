@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from trivet_node.config.options import Setting
-from trivet_node.config.settings import SETTINGS, Config
+from trivet_node.config.settings import SETTINGS, USERS_MARK, Config
 from trivet_wire.config_text import GENERATED_MARK, lines_of, words_of
 from trivet_wire.newer_options import OLDER_NAMES
 
@@ -74,7 +74,7 @@ def _names_save(places: dict[str, list[int]], config: Config) -> bool:
 def _replace_users(lines: list[str], users: list[str]) -> list[str]:
     """Put the lines about users in the places of the old ones. Return those that are left over."""
     for index, line in enumerate(lines):
-        if _name_in(line) == "user":
+        if _name_in(line) == "user" or line.startswith(USERS_MARK):
             lines[index] = users.pop(0) if users else ""
     return users
 

@@ -428,6 +428,8 @@ class Config:
     included_users: list[str] = attrs.Factory(list)
     # The lines `user` and `requirepass` of the command line.
     user_options: list[str] = attrs.Factory(list)
+    # What follows USERS_MARK in the file.
+    saved_users_version: str = ""
     # Log lines for the start.
     warnings: list[str] = attrs.Factory(list)
 
@@ -435,6 +437,8 @@ class Config:
         return self.cluster_databases if self.cluster_enabled else self.databases
 
 
+# A comment that names the version of the shared users which the node has saved in its configuration file.
+USERS_MARK: Final = "# Shared users: "
 # All settings by name, aliases included.
 SETTINGS: Final[dict[str, Setting]] = settings_of(Config)
 

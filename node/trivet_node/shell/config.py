@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from trivet_node.config.rewriting import rewrite, rewrite_users
+from trivet_node.config.settings import USERS_MARK
 from trivet_node.server.connections.clock import follow_jump
 from trivet_node.server.drivers import ConfigControl
 from trivet_node.server.state import Server
@@ -65,6 +66,8 @@ class NodeConfig(ConfigControl):
             text = file_text(self._disk.read(path), path) if self._disk.is_file(path) else ""
             config = self._config
             users = [] if config.aclfile else user_lines(self._server.users, config.requirepass, config.included_users)
+            if not config.aclfile and (version := self._server.shared_users.saved_version()):
+                users.append(USERS_MARK + version)
             self._worker.call(partial(self._disk.replace_file, path, [to_bytes(edit(text, users))]))
         except OSError as error:
             return error.strerror or str(error)

@@ -535,3 +535,28 @@ def test_users_can_change_after_the_nodes_that_have_voted_are_removed(simulate):
     demand(system, system.nodes[0], "ACL", "SETUSER", "ann", "on", ">word")
     assert accepting(system, "ann", "word") == {True}
     assert (accepts(replica, "ann", "word"), system.info(replica)["acl_shared"]) == (False, "0")
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "aclfile-auto-save yes",
+        pytest.param("aclfile users.acl", marks=pytest.mark.xfail(strict=True, reason="an ACL file has no comments")),
+    ],
+)
+def test_an_older_copy_of_the_data_directory_does_not_turn_saved_users_into_an_edit(simulate, line):
+    system = simulate(PAIR, is_formed=False)
+    for node in system.nodes:
+        node.lines.append(line)
+        node.storage.put("users.acl", b"")
+    system.form()
+    primary, replica = sharing(system).nodes
+    older = {path: data for path, data in replica.storage.files().items() if path.endswith(".users")}
+    demand(system, primary, "ACL", "SETUSER", "eve", "on", ">word")
+    demand(system, replica, *(("ACL", "SAVE") if "users.acl" in line else ("CONFIG", "REWRITE")))
+    replica.kill()
+    assert system.call(primary, "ACL", "DELUSER", "eve") == 1
+    for path, data in older.items():
+        replica.storage.put(path, data)
+    restart(system, replica)
+    assert accepting(system, "eve", "word") == {False}

@@ -30,7 +30,7 @@ def load(server: Server) -> None:
     if text := server.drivers.users.load():
         machine.restore(text)
     machine.follow_settings(orders.may_share(server))
-    machine.start(lines.lines_of(server.users), _options(config))
+    machine.start(lines.lines_of(server.users), _options(config), config.saved_users_version)
     if machine.state.is_shared:
         local.put_into_effect(server, machine.effective())
         server.changes.report()

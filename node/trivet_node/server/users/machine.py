@@ -165,13 +165,20 @@ class SharedUsers:
         self.state = self._saved = saved
         self._proposer.reset(saved.vote.decided)
 
-    def start(self, configured: Lines, options: dict[str, str]) -> None:
-        """Take the users of the files and options. `options` is as in Configured."""
+    def start(self, configured: Lines, options: dict[str, str], files_version: str) -> None:
+        """Take the users of the files and options. `options` is as in Configured.
+
+        `files_version` is the saved_version() of the time when the node has last written these files.
+        """
         saved, decided = self.state, self.decided()
         self._configured = Configured(packed(configured), packed(configured), options=options)
         if saved.configured is None or decided is None:
             return
-        self._reference, self._configured = edits.after_start(saved.configured, self._configured, decided.users)
+        before, (record_id, _, version) = saved.configured, files_version.partition(" version ")
+        if record_id == decided.id and version.isdecimal() and int(version) > decided.version:
+            # The state is an older copy. It would take what the node has saved since, also revoked users, for edits.
+            before = attrs.evolve(before, saved=packed(configured), started=())
+        self._reference, self._configured = edits.after_start(before, self._configured, decided.users)
         if saved.is_shared:
             self._share(configured)
             self.is_behind, self._users_before = True, decided.users
@@ -190,6 +197,10 @@ class SharedUsers:
 
     def is_saved(self) -> bool:
         return self._saved.vote.decided == self.decided()
+
+    def saved_version(self) -> str | None:
+        decided = self._saved.vote.decided
+        return f"{decided.id} version {decided.version}" if decided is not None and self.state.is_shared else None
 
     def expect_configured(self, lines: Lines) -> bool:
         """Take what the node is about to write to its files. Return whether the state must be saved before that.
