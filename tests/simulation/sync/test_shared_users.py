@@ -560,3 +560,17 @@ def test_an_older_copy_of_the_data_directory_does_not_turn_saved_users_into_an_e
         replica.storage.put(path, data)
     restart(system, replica)
     assert accepting(system, "eve", "word") == {False}
+
+
+def test_a_replica_that_is_moving_to_another_shard_acknowledges_no_change_alone(simulate):
+    system = sharing(simulate(attrs.evolve(CLUSTER, replicas=2)))
+    mover, primary = system.shards[0][2], system.shards[1][0]
+    repair = system.world.cut([mover], system.servers)
+    demand(system, mover, "CLUSTER", "REPLICATE", primary.state.myself.id)
+    system.expect(lambda: not mover.server.shared_users.state.is_shared, "the end of its membership")
+    assert "users are unchanged" in str(system.call(mover, "ACL", "SETUSER", "shop", "on", ">word"))
+    repair()
+    run_until_info(system, mover, acl_shared="1")
+    system.world.run(2000)
+    demand(system, mover, "ACL", "SETUSER", "shop", "on", ">word")
+    assert accepting(system, "shop", "word") == {True}

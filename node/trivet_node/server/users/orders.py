@@ -8,6 +8,7 @@ from typing import Final
 
 from trivet_node.clients.blocking import FOREVER, Wait
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, IN_TRANSACTION, Client
+from trivet_node.cluster.options import IN_SYNC
 from trivet_node.command import CommandError
 from trivet_node.config.in_sync import sync_conflict
 from trivet_node.server.state import CHECK_LOADING, Server
@@ -53,6 +54,8 @@ def change(server: Server, client: Client, run: Callable[[], object], edit: Edit
     the other, and it is not run again.
     """
     machine, size = server.shared_users, len(client.reply)
+    if _is_changing_shards(server):
+        raise CommandError(_NO_MAJORITY)
     if not machine.state.is_shared:
         run()
         return None
@@ -68,6 +71,15 @@ def change(server: Server, client: Client, run: Callable[[], object], edit: Edit
     added.client_id = client.id
     hold(server, client, size)
     return added
+
+
+def _is_changing_shards(server: Server) -> bool:
+    """Return whether this replica has shared its users, and does not know the voters of its new shard yet."""
+    state = server.shared_users.state
+    if server.cluster is None or server.synchronous.in_sync.configuration is not None or state.configured is None:
+        return False
+    primary = server.cluster.state.primary_of(server.cluster.state.myself)
+    return primary is not None and IN_SYNC in primary.metadata and may_share(server)
 
 
 def _require_voters(server: Server) -> None:
