@@ -574,3 +574,18 @@ def test_a_replica_that_is_moving_to_another_shard_acknowledges_no_change_alone(
     system.world.run(2000)
     demand(system, mover, "ACL", "SETUSER", "shop", "on", ">word")
     assert accepting(system, "shop", "word") == {True}
+
+
+@pytest.mark.parametrize("sync_ms", [40, 100])
+def test_a_change_on_all_nodes_at_once_waits_for_its_turn_on_slow_disks(simulate, sync_ms):
+    system, replies = sharing(simulate(attrs.evolve(CLUSTER, shards=3))), []
+    for each in system.servers:
+        each.storage.sync_ms = sync_ms
+
+    async def change(node):
+        replies.append(await system.operator.call(node, "ACL", "SETUSER", "shop", "on", ">word", limit_ms=30_000))
+
+    for node in system.nodes:
+        system.operator.begin(change(node))
+    system.expect(lambda: len(replies) == len(system.nodes), "the replies", 30_000)
+    assert replies == [b"OK"] * len(system.nodes)

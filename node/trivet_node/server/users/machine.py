@@ -344,6 +344,9 @@ class SharedUsers:
                 change.version = record.version
                 if change.loaded is not None:
                     self.note_configured(change.loaded)
+            # The voters work, so a change that has lost against others must not fail while it waits for its turn.
+            for change in self.changes:
+                change.timeout_at_ms = None if change.timeout_at_ms is None else now_ms + _VOTE_MS
             self._proposed, self.due_ms = None, 0
 
     def _vote(self, request: Request, now_ms: int) -> None:
